@@ -352,6 +352,8 @@ export const ERROR_CODES = {
     COMPUTE_PREWARM: 'The blocks with which to warm the cache could not be listed or fetched.',
     COMPUTE_READ_ONLY: 'The change is not possible on a replica or a point-in-time compute.',
     COMPUTE_RESETS: 'The list of settings that were reset while stopped cannot be read.',
+    COMPUTE_SETTINGS_CONFLICT:
+      'Access rules or TLS settings were edited on a compute, and the volume has another version.',
     COMPUTE_SETTINGS_IGNORED: 'A configuration file or setting was not applied (in logs only).',
     COMPUTE_STOPPED:
       'The work was abandoned, because the compute or session is stopping, or a time limit passed.',

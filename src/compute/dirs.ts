@@ -16,8 +16,6 @@ export interface ComputeDirs {
   /** Symbolic link to the data directory in use. */
   readonly current: string;
   readonly agentSocket: string;
-  /** The managed pg_hba and pg_ident files. */
-  readonly managed: string;
   readonly postgresLog: string;
 }
 
@@ -80,7 +78,6 @@ export function computeDirs(root: string, socketDir: string, name: string): Comp
   return {
     root,
     current: currentDataDir(root),
-    managed: path.join(root, 'managed'),
     agentSocket: path.join(socketDir, `.s.agent-${name}`),
     postgresLog: path.join(root, 'postgresql.log'),
   };

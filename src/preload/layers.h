@@ -10,8 +10,8 @@
  *   calls/   The C library functions that the library intercepts, and its startup. No other layer exports
  *            symbols. To PostgreSQL every file looks complete and local, and a failure is an errno or an SQL
  *            error, never a page of zeros.
- *   clients/ Who may connect. pg_hba.conf applies to the client of a gateway, and no SQL statement locks the
- *            daemon out.
+ *   clients/ Who may connect. pg_hba.conf applies to the client of a gateway, and neither a rule nor an SQL
+ *            statement locks the daemon out.
  *   sleep/   The postmaster's side of the activator. A client that connects while PostgreSQL is starting,
  *            going to sleep or asleep is kept waiting, with its bytes unread.
  *   buffers/ What the files lack of the shared buffers. A block that lacks a change is not lent.

@@ -81,20 +81,23 @@ describe('the parser of server options', () => {
 
   const config = { settings: {}, host: '127.0.0.1', port: 5432, socketDir: '/s' } as unknown as ComputeConfig;
 
+  const dirs = {
+    ...computeDirs('/d', '/s', 'primary'),
+    data: '/d/data',
+    maps: '/d/maps',
+    walGate: '/d/gate',
+  };
+
   it("refuses the same settings in a compute's configuration", () => {
     for (const name of ['io_method', 'io-method', 'IO_METHOD'])
       assert.throws(
-        () =>
-          postgresSettings(
-            { ...config, settings: { [name]: 'io_uring' } },
-            computeDirs('/d', '/s', 'primary'),
-          ),
+        () => postgresSettings({ ...config, settings: { [name]: 'io_uring' } }, dirs),
         (err) => isDbError(err, 'USAGE_CONFIG'),
       );
   });
 
   it('accepts no setting that the daemon would override', () => {
-    for (const name of Object.keys(postgresSettings(config, computeDirs('/d', '/s', 'primary'))))
+    for (const name of Object.keys(postgresSettings(config, dirs)))
       if (name !== 'port') refused(`-c ${name}=x`);
   });
 });

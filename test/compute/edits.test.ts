@@ -17,7 +17,7 @@ import {
 import { writeFiles } from '../../src/compute/files/file-bundle.js';
 import { knownContents, readEach, writeBaseline } from '../../src/compute/settings/edits.js';
 import { SettingsWarnings } from '../../src/compute/settings/trial.js';
-import { setEditsAside, takeEdits } from '../../src/compute/settings/take-edits.js';
+import { takeEdits } from '../../src/compute/settings/take-edits.js';
 import { startPlainPostgres, type PlainPostgres } from '../helpers/plain-postgres.js';
 import { useDirectory } from '../helpers/fixture.js';
 
@@ -141,9 +141,65 @@ describe('a start with edits that the volume does not have', () => {
   });
 
   it('does not overwrite a change that another primary has stored', async () => {
-    await put(former, { [HBA]: '# mine\n' });
-    await put(next, { [HBA]: '# theirs\n' });
-    await assertCopied(HBA, /has changed in the volume, too/);
+    await put(former, { [CONF]: '# mine\n' });
+    await put(next, { [CONF]: '# theirs\n' });
+    await assertCopied(CONF, /has changed in the volume, too/);
+  });
+
+  /** The start fails until the user keeps the edit, by removing the volume's version from beside it. */
+  async function assertAsked(name: string): Promise<void> {
+    const [mine, theirs] = [await read(former.data, name), await read(next.data, name)];
+    for (let again = 0; again < 2; again++)
+      await assert.rejects(takeEdits(context, next, {}), { code: 'COMPUTE_SETTINGS_CONFLICT' });
+    assert.equal(await read(former.data, `${name}.volume`), theirs);
+    await fs.rm(path.join(former.data, `${name}.volume`));
+    assert.ok(await takeEdits(context, next, {}));
+    assert.equal(await read(next.data, name), mine);
+  }
+
+  for (const [name, mine, theirs] of [
+    [HBA, 'local all all reject\n', 'local all all peer\n'],
+    ['pg_ident.conf', '# mine\n', 'map a b\n'],
+    ['users', 'ann\n', 'bob\n'],
+    [CONF, "ssl_min_protocol_version = 'TLSv1.3'\n", 'jit = on\n'],
+  ] as const)
+    it(`lets the user decide if the volume has changed ${name} too`, async () => {
+      const before = { [HBA]: 'local all @users reject\n', users: 'eve\n' };
+      for (const dirs of [former, next]) await put(dirs, before);
+      await writeBaseline(former.data, {
+        role: 'primary',
+        known: knownContents(files({ ...VOLUME, ...before })),
+      });
+      await put(former, { [name]: mine });
+      await put(next, { [name]: theirs });
+      await assertAsked(name);
+    });
+
+  it('does not set access rules aside because of a conflict in another file', async () => {
+    await put(former, { [HBA]: 'local all all reject\n', [CONF]: '# mine\n' });
+    await put(next, { [CONF]: '# theirs\n' });
+    await assertAsked(CONF);
+    assert.equal(await read(next.data, HBA), 'local all all reject\n');
+  });
+
+  it("starts after a power failure that has left a part of the volume's rules", async () => {
+    await put(next, { [HBA]: `#${'-'.repeat(600)}\nlocal all all reject\n` });
+    for (const remnant of [`#${'-'.repeat(511)}`, '\0'.repeat(100)]) {
+      await put(former, { [HBA]: remnant });
+      await fs.utimes(path.join(former.data, HBA), 1, 1);
+      assert.equal(await takeEdits(context, next, {}), null);
+    }
+  });
+
+  it('lets the user decide on other rules that may have been cut off', async () => {
+    await put(former, { [HBA]: `${'local all all reject #'.padEnd(511, '-')}\n` });
+    await fs.utimes(path.join(former.data, HBA), 1, 1);
+    await assertAsked(HBA);
+  });
+
+  it('refuses a huge file without reading it', async () => {
+    await fs.truncate(path.join(former.data, HBA), 2 ** 36);
+    await assert.rejects(takeEdits(context, next, {}), /pg_hba\.conf" is larger than the limit of 16 MiB/);
   });
 
   it('does not apply a file that a power failure has cut off', async () => {
@@ -152,17 +208,18 @@ describe('a start with edits that the volume does not have', () => {
     await assertCopied(CONF, /cut off/);
   });
 
-  it('copies the files of an earlier release that differ', async () => {
+  it('lets the user decide if it is not known which rules are newer', async () => {
     await fs.rm(path.join(former.data, '..', BASELINE_FILE));
     await put(former, { [HBA]: '# mine\n' });
-    await assertCopied(HBA, /^the edit of pg_hba\.conf was not taken: .*which is newer/);
+    await assertAsked(HBA);
   });
 
-  it("copies a replica's edit, also when it is promoted", async () => {
+  it("applies a replica's edits as its own, also if the volume's other settings have changed", async () => {
     await writeBaseline(former.data, { role: 'replica', known: knownContents(files(VOLUME)) });
-    await put(former, { [HBA]: '# mine\n' });
-    await setEditsAside(context, next, {}, 'start');
-    assert.equal(context.warnings.copies.length, 1);
-    await assertCopied(HBA, /only the primary's files count/);
+    await put(former, { [HBA]: '# mine\n', [CONF]: `${VOLUME[CONF]}jit = on\n` });
+    await put(next, { [CONF]: `${VOLUME[CONF]}jit = off\n` });
+    const taken = await takeEdits(context, next, {});
+    assert.deepEqual(taken?.own.map(({ name }) => name).sort(), [HBA, CONF]);
+    assert.equal(await read(next.data, HBA), '# mine\n');
   });
 });

@@ -102,7 +102,6 @@ const MISHAPS: Record<string, Mishap> = {
   "the sweeper's count is emptied": ({ map }) => fs.truncateSync(map('sweeps')),
   'the directory of maps is removed': ({ map }) => remove(map('')),
   'the WAL gate is removed': ({ term }) => remove(path.join(term, 'walgate')),
-  'the managed files are removed': ({ root }) => remove(path.join(root, 'managed')),
   "PostgreSQL's socket is removed": ({ sockets, port }) => remove(path.join(sockets, `.s.PGSQL.${port}`)),
 };
 

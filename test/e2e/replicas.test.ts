@@ -128,12 +128,6 @@ describe('read replicas', function () {
     const reloaded = await aurora(['reload'], { env });
     assert.equal(reloaded.stderr, '');
     await becomes('log_min_duration_statement', '71s');
-    await fs.appendFile(path.join(await shown('r1', 'data_directory'), 'pg_hba.conf'), '# on a replica\n');
-    const copy = /only the primary's files count.* A copy is in "(.*?)"/.exec(
-      (await aurora(['reload'], { env })).stderr,
-    )![1]!;
-    assert.match(await fs.readFile(path.join(copy, 'pg_hba.conf'), 'utf8'), /# on a replica/);
-    await fs.rm(copy, { recursive: true });
     // A setting changed without our commands reaches a replica at its next start, although there was no
     // checkpoint since.
     await primary.query("alter system set work_mem = '9MB'");

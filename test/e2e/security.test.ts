@@ -281,9 +281,8 @@ describe('a cluster with TLS, from outside', function () {
       for (const file of await filesBelow(directory)) {
         const stat = await fs.lstat(file).catch(() => null); // PostgreSQL removes files meanwhile
         if (!stat || stat.isSymbolicLink() || file.endsWith('.crt')) continue;
-        // PostgreSQL's managed settings and the limit of its WAL: its account must read them, and they are no
-        // secret.
-        const forAll = /\/compute\/[^/]+\/managed(\/|$)/.test(file) || path.basename(file) === 'walgate';
+        // PostgreSQL's account must read the limit of its WAL, which is no secret.
+        const forAll = path.basename(file) === 'walgate';
         const wrong = stat.mode & 0o022 || (!forAll && stat.mode & 0o044 && (await reachable(file)));
         if (wrong) open.push(`${file} ${(stat.mode & 0o777).toString(8)}`);
       }

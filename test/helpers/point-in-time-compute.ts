@@ -137,7 +137,6 @@ function directoriesIn(root: string): RunDirs {
     data: path.join(root, 'data'),
     walGate: path.join(root, 'walgate'),
     maps: path.join(root, 'maps'),
-    managed: path.join(root, 'managed'),
     agentSocket: path.join(root, 'agent'),
     postgresLog: path.join(root, 'postgresql.log'),
   };

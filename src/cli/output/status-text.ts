@@ -71,6 +71,8 @@ export function statusText(report: ClusterReport): string {
   lines.push(`\n${table(placement ? [...columns, GROUPS_COLUMN] : columns, report.storage)}`);
   lines.push(`\n${table(computeSummaryColumns(report.computes), report.computes)}`);
   lines.push(...cacheLines(report.computes), ...poolLines(report));
+  for (const { name, ownFiles } of report.computes)
+    if (ownFiles.length > 0) lines.push(printable(`compute ${name} has its own ${ownFiles.join(', ')}`));
   const slots = report.computes.flatMap(({ name, role, slots: own }) =>
     own.map((slot) => (role === 'replica' ? { ...slot, name: `${slot.name} on ${name}` } : slot)),
   );

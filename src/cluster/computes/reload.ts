@@ -1,5 +1,5 @@
 /** Reload: the primary stores changed settings files in the volume, then every replica reads them. */
-import { DbError, errorMessage, isDbError } from '../../base/errors.js';
+import { DbError, errorMessage, isDbError, reworded, withHint } from '../../base/errors.js';
 import { shellWord } from '../../base/shell-word.js';
 import type { Say } from '../operation/operation.js';
 import { wakeComputes } from './sleep.js';
@@ -26,7 +26,8 @@ export async function reloadComputes(root: string, warn: Say): Promise<void> {
       });
     // A stopped replica reads the files at its start; a stopped primary is an error.
     const { lsn } = await reload(computes, primary, null);
-    await reloadReplicasOf(computes, all, lsn, warn);
+    const conflict = await reloadReplicasOf(computes, all, lsn, warn);
+    if (conflict) throw conflict;
   });
 }
 
@@ -39,24 +40,31 @@ export async function reloadReplicas(
   from: string,
   warn: (line: string) => void,
 ): Promise<void> {
-  await withComputesIn(root, (computes, all) => reloadReplicasOf(computes, all, from, warn));
+  const conflict = await withComputesIn(root, (computes, all) => reloadReplicasOf(computes, all, from, warn));
+  if (conflict) warn(`warning: ${withHint(conflict)}`);
 }
 
+/** Returns the error of the first replica whose own access rules conflict with the volume's. */
 async function reloadReplicasOf(
   computes: Computes,
   all: readonly AnyCompute[],
   from: string,
   warn: (line: string) => void,
-): Promise<void> {
+): Promise<DbError | undefined> {
   const running = all.filter(({ role, isRunning }) => role === 'replica' && isRunning);
+  const conflicts: DbError[] = [];
   await Promise.all(
     running.map((compute) =>
       reload(computes, compute, from).catch((err: unknown) => {
-        if (!isDbError(err, 'COMPUTE_ASLEEP'))
-          warn(`warning: replica "${compute.name}" does not have the settings yet: ${errorMessage(err)}`);
+        const replica = `replica "${compute.name}"`;
+        if (isDbError(err, 'COMPUTE_SETTINGS_CONFLICT'))
+          conflicts.push(reworded(err, `${replica} keeps its own rules: ${err.message}`, { hint: err.hint }));
+        else if (!isDbError(err, 'COMPUTE_ASLEEP'))
+          warn(`warning: ${replica} does not have the settings yet: ${errorMessage(err)}`);
       }),
     ),
   );
+  return conflicts[0];
 }
 
 function reload(computes: Computes, compute: AnyCompute, from: string | null): Promise<Reloaded> {

@@ -170,6 +170,8 @@ export interface ComputeReport {
   follow?: FollowStatus;
   /** The replication slots of a running primary or replica. */
   slots: readonly SlotStatus[];
+  /** The settings files that were edited on it while it was a replica, and that it uses in place of the volume's. */
+  ownFiles: readonly string[];
   /** History from here on is kept for this compute; null when it holds no lease. */
   leaseLsn: string | null;
   /**
@@ -548,6 +550,7 @@ async function askCompute(
     cache: null,
     replica: null,
     slots: [],
+    ownFiles: [],
     leaseLsn: null,
     cacheHitRatio: null,
     past: null,
@@ -582,6 +585,7 @@ async function askCompute(
       ...(status.follow && { follow: status.follow }),
       past,
       slots: status.slots ?? [],
+      ownFiles: status.ownFiles ?? [],
       unreadable: status.unreadable,
       ...(wait === null ? { problem: status.problem } : { problem: wait, isWaiting: true }),
     });

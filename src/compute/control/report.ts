@@ -118,6 +118,7 @@ export function statusReport(context: RunContext, present: Present | PresentPoin
     past: pointInTimeStatus(context, past),
     slots: (parts ?? replica)?.slotWatch.slots ?? [],
     ...(replica && { slotNames: replica.slotNames() }),
+    ownFiles: context.warnings.ownFiles,
     unreadable: agent?.unreadable ?? null,
     policyErrors,
     problem: stalled

@@ -78,6 +78,8 @@ export interface ComputeStatus {
   past?: PointInTimeStatus | null;
   /** The replication slots of a primary or replica, as of a few seconds ago. */
   slots?: readonly SlotStatus[];
+  /** See settings/own-files.ts. */
+  ownFiles?: readonly string[];
   /** The slots that a replica has at this moment. */
   slotNames?: readonly string[] | undefined;
   /** ISO 8601; absent or null unless it is asleep. */

@@ -5,7 +5,6 @@
  */
 import { promises as fs } from 'node:fs';
 import path from 'node:path';
-import { unlessAbsent } from '../../base/absent-files.js';
 import { FIXED_SETTINGS, refusal, refusedSetting, type SettingValue } from '../postgres/refused-settings.js';
 import { isWithin, readInside } from './read-inside.js';
 import { ALTERED_FILE, CONFIG_FILES } from './volume-files.js';
@@ -35,6 +34,8 @@ export interface NamedFiles {
   readonly includes: ReadonlyMap<string, readonly string[]>;
   /** All names that were searched for in the data directory; some may appear later. */
   readonly looked: readonly string[];
+  /** Those of them that decide who gets in: the files that pg_hba.conf and pg_ident.conf name, and those of TLS. */
+  readonly ofAccess: readonly string[];
   /** Those of them that pg_hba.conf includes if they exist, and that do not. */
   readonly absentRules: readonly string[];
   /**
@@ -80,6 +81,7 @@ export async function namedFiles(
   const search = new Search(dataDir, root, altered);
   for (const name of ['postgresql.conf', ALTERED_FILE]) await search.settings(name);
   for (const [name, value] of Object.entries(given)) search.values.set(name, value);
+  search.beginAccess();
   for (const name of ['pg_hba.conf', 'pg_ident.conf']) await search.access(name);
   for (const [name, value] of [...Object.entries(DEFAULTS), ...search.values]) {
     if (value === '') continue;
@@ -109,6 +111,8 @@ class Search {
   private readonly includes = new Map<string, string[]>();
   private readonly looked = new Set<string>();
   private readonly absentRules: string[] = [];
+  /** How many of `looked` the settings have named. */
+  private ofSettings = 0;
   private bytes = 0;
   private problem: string | null = null;
 
@@ -125,7 +129,12 @@ class Search {
       .map((file) => (isKey(file) ? { ...file, isKey: true } : file))
       .sort((a, b) => (a.name < b.name ? -1 : 1));
     const { placed: values, includes, absentRules, problem } = this;
-    return { files, values, includes, looked: [...this.looked], absentRules, problem };
+    const looked = [...this.looked];
+    return { files, values, includes, looked, ofAccess: looked.slice(this.ofSettings), absentRules, problem };
+  }
+
+  beginAccess(): void {
+    this.ofSettings = this.looked.size;
   }
 
   /** postgresql.conf, or what it includes: `file` relative to the data directory, or absolute. */
@@ -233,7 +242,7 @@ class Search {
 
 /** Returns null also for an unreadable file: PostgreSQL reports the reason when it tries to read it. */
 async function readIfReadable(file: string): Promise<string | null> {
-  return unlessAbsent(fs.readFile(file, 'utf8'), null, 'ENOTDIR', 'EISDIR', 'EACCES');
+  return (await readInside('/', file))?.toString() ?? null;
 }
 
 // Parsing of postgresql.conf and postgresql.auto.conf, line by line as PostgreSQL's own scanner does

@@ -13,7 +13,7 @@ import { ForkNumber } from '../../engine/wal/types.js';
 import type { StorageClient } from '../../net/storage-client.js';
 import { Borrower } from '../borrowing/borrower.js';
 import type { ComputeConfig, PointInTimeConfig } from '../config.js';
-import type { ComputeDirs, RunDirs } from '../dirs.js';
+import type { RunDirs } from '../dirs.js';
 import { addBundle, singleFiles } from '../files/volume-bundles.js';
 import { ALTERED_FILE, NAMED_FILES } from '../files/volume-files.js';
 import { anyConnected } from '../nodes/waits.js';
@@ -27,7 +27,7 @@ import { FirstReads } from '../pagein/first-reads.js';
 import type { PageAgent, PageSource } from '../pagein/page-agent.js';
 import { VolumeSource } from '../pagein/volume-source.js';
 import type { PostgresProcess } from '../../postgres/process.js';
-import { postgresSettings, standbySettings, writeManagedFiles } from '../postgres/settings.js';
+import { postgresSettings, standbySettings } from '../postgres/settings.js';
 import { limitsWith, type Limits } from '../postgres/standby-limits.js';
 import { writeBareLog } from '../primary/write-on.js';
 import { makeStartPoint, type StartPoint } from '../primary/start-point.js';
@@ -194,7 +194,7 @@ async function makeDataDir(
   dirs: RunDirs,
   at: { lsn: Lsn; point: StartPoint; contents: VolumeContents; isStandby: boolean },
 ): Promise<DatabaseDirectories> {
-  const { config, install, reader } = context;
+  const { install, reader } = context;
   const { lsn, point, contents, isStandby } = at;
   const { frame, relations } = contents;
   const signal = isStandby ? [{ name: 'standby.signal', content: Buffer.alloc(0) }] : [];
@@ -212,7 +212,6 @@ async function makeDataDir(
     }),
   );
   await onDisk(context, () => writeBareLog(dirs.data, point, lsn, install.runAs));
-  await onDisk(context, () => writeManagedFiles(config, dirs, install));
   await onDisk(context, () => addBundle(context, dirs.data, frame.files, NAMED_FILES));
   return directories;
 }
@@ -280,7 +279,7 @@ function forBoth({ past, host }: ComputeConfig): Record<string, string> {
  * The settings of a hot standby without a primary. It accepts readers at once and can write nothing, not even
  * a transaction id.
  */
-function readOnlySettings(config: ComputeConfig, dirs: ComputeDirs, limits: Limits): Record<string, string> {
+function readOnlySettings(config: ComputeConfig, dirs: RunDirs, limits: Limits): Record<string, string> {
   return {
     ...standbySettings(config, dirs, { socketDir: config.socketDir, port: config.port }, limits),
     ...forBoth(config),
@@ -292,7 +291,7 @@ function readOnlySettings(config: ComputeConfig, dirs: ComputeDirs, limits: Limi
 }
 
 /** `prepared` is the number of prepared transactions, which PostgreSQL must allow or it does not start. */
-function scratchSettings(config: ComputeConfig, dirs: ComputeDirs, prepared: number): Record<string, string> {
+function scratchSettings(config: ComputeConfig, dirs: RunDirs, prepared: number): Record<string, string> {
   return {
     ...postgresSettings(config, dirs),
     ...forBoth(config),

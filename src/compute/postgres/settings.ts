@@ -1,11 +1,8 @@
-/** Settings that the daemon starts PostgreSQL with, as primary or replica, and its managed pg_hba file. */
-import { chownSync, writeFileSync } from 'node:fs';
+/** Settings that the daemon starts PostgreSQL with, as primary or replica, and the access rules of its own sessions. */
 import os from 'node:os';
 import path from 'node:path';
-import { removeFile } from '../../base/absent-files.js';
 import type { Logger } from 'pino';
-import type { ComputeDirs, RunDirs } from '../dirs.js';
-import { restoreDirectory } from '../restore-directory.js';
+import type { RunDirs } from '../dirs.js';
 import type { ComputeConfig } from '../config.js';
 import type { PgInstall } from '../../postgres/install.js';
 import { refusal, refusedSetting } from './refused-settings.js';
@@ -60,14 +57,14 @@ export const STANDBY_VALUES: Readonly<Record<string, string>> = {
  * is created, and this one is never recovered. Throws USAGE_CONFIG if the configuration has a refused value.
  * docs/architecture/changes-without-wal.md says what the lack of full pages means for standbys.
  */
-export function postgresSettings(config: ComputeConfig, dirs: ComputeDirs): Record<string, string> {
+export function postgresSettings(config: ComputeConfig, dirs: RunDirs): Record<string, string> {
   return {
     ...acceptable(config.settings),
     listen_addresses: config.tcp ? config.host : '',
     port: String(config.port),
     unix_socket_directories: config.socketDir,
-    hba_file: path.join(dirs.managed, 'pg_hba.conf'),
-    ident_file: path.join(dirs.managed, 'pg_ident.conf'),
+    hba_file: path.join(dirs.data, 'pg_hba.conf'),
+    ident_file: path.join(dirs.data, 'pg_ident.conf'),
     ...FIXED_VALUES,
   };
 }
@@ -88,7 +85,7 @@ function acceptable(settings: Record<string, string>): Record<string, string> {
  */
 export function standbySettings(
   config: ComputeConfig,
-  dirs: ComputeDirs,
+  dirs: RunDirs,
   relay: { socketDir: string; port: number },
   limits: Limits,
 ): Record<string, string> {
@@ -117,34 +114,30 @@ export function standbySettings(
 }
 
 /**
- * Writes the pg_hba and pg_ident files that PostgreSQL starts with. One rule admits the daemon's own
- * sessions, so that no edit can lock it out and stop WAL shipping. The user's files from the data directory
- * are included after that.
+ * Returns the variables with the rules that the postmaster loads (preload/clients/settings-files.h). The first
+ * rules admit the daemon's own sessions, so that no edit can lock it out and stop WAL shipping. The user's
+ * files are included after them.
  */
-export function writeManagedFiles(config: ComputeConfig, dirs: RunDirs, install: PgInstall): void {
-  restoreDirectory(dirs.managed, 0o755);
+export function accessEnvironment(
+  config: ComputeConfig,
+  dirs: RunDirs,
+  install: PgInstall,
+): Record<string, string> {
   const accounts = new Set([os.userInfo().username, ...(install.runAs ? [install.runAs.name] : [])]);
-  const role = `"${config.superuser.replaceAll('"', '""')}"`;
-  const hba = [
-    '# Managed by OpenAurora; edits here are lost. Put yours in the included file.',
-    `local all ${role} peer map=${IDENT_MAP}`,
-    `local replication ${role} peer map=${IDENT_MAP}`,
-    `include "${path.join(dirs.data, 'pg_hba.conf')}"`,
-  ];
-  const ident = [
-    '# Managed by OpenAurora; edits here are lost. Put yours in the included file.',
-    ...[...accounts].map((account) => `${IDENT_MAP} "${account}" ${role}`),
-    `include "${path.join(dirs.data, 'pg_ident.conf')}"`,
-  ];
-  for (const [name, lines] of [
-    ['pg_hba.conf', hba],
-    ['pg_ident.conf', ident],
-  ] as const) {
-    const file = path.join(dirs.managed, name);
-    removeFile(file); // it may have lost its permissions
-    writeFileSync(file, `${lines.join('\n')}\n`, { mode: 0o600 });
-    if (install.runAs) chownSync(file, install.runAs.uid, install.runAs.gid);
-  }
+  const quoted = (text: string): string => `"${text.replaceAll('"', '""')}"`;
+  const role = quoted(config.superuser);
+  const before = (file: string, rules: readonly string[]): string =>
+    [...rules, `include ${quoted(path.join(dirs.data, file))}\n`].join('\n');
+  return {
+    AURORA_PAGEIN_HBA: before(
+      'pg_hba.conf',
+      ['all', 'replication'].map((database) => `local ${database} ${role} peer map=${IDENT_MAP}`),
+    ),
+    AURORA_PAGEIN_IDENT: before(
+      'pg_ident.conf',
+      [...accounts].map((account) => `${IDENT_MAP} ${quoted(account)} ${role}`),
+    ),
+  };
 }
 
 /**

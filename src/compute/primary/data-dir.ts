@@ -5,12 +5,11 @@ import { formatLsn } from '../../engine/lsn.js';
 import type { DataDirFrame } from '../../engine/pages/types.js';
 import type { RunDirs } from '../dirs.js';
 import { ConfigFiles } from '../settings/stored-files.js';
-import type { SettingsOnDisk } from '../settings/check.js';
 import { removeFormerLimits } from '../settings/former-limits.js';
-import { takeEdits } from '../settings/take-edits.js';
+import { takeEdits, type TakenEdits } from '../settings/take-edits.js';
 import type { DatabaseDirectories } from '../pagein/database-directories.js';
 import { applyResets, readResets } from '../settings/pending-resets.js';
-import { postgresSettings, writeManagedFiles } from '../postgres/settings.js';
+import { postgresSettings } from '../postgres/settings.js';
 import { SECRET_CHECK_SETTING, secretCheck } from '../replication/source.js';
 import { outlivesCrash } from '../files/kept-files.js';
 import { isOther } from '../files/other-files.js';
@@ -45,7 +44,7 @@ export interface PreparedDataDir {
   /** The settings that had to be raised for the slots. */
   readonly raised: string[];
   /** The changes to settings files that must be stored in the volume once PostgreSQL runs. */
-  readonly edited: SettingsOnDisk | null;
+  readonly edited: TakenEdits | null;
   readonly resets: string[];
   readonly afterResets: Buffer | null;
   readonly afterLimits: Buffer | null;
@@ -133,7 +132,7 @@ async function makeDataDir(
   { warmer, stored }: Pick<PreparedDataDir, 'warmer' | 'stored'>,
   stop: AbortSignal | undefined,
 ): Promise<DatabaseDirectories> {
-  const { config, install, reader, log } = context;
+  const { install, reader, log } = context;
   const { lsn } = point;
   const { frame, relations } = contents;
   const walSegments = earlyLog ? await untilStopped(startSegments(earlyLog, point, recoveryLsn), stop) : [];
@@ -153,7 +152,6 @@ async function makeDataDir(
     }),
   );
   if (!earlyLog) await onDisk(context, () => writeBareLog(dirs.data, point, recoveryLsn, install.runAs));
-  await onDisk(context, () => writeManagedFiles(config, dirs, install));
   const wanted = (name: string): boolean => !isOther(name) && (keepStatistics || outlivesCrash(name));
   await onDisk(context, () => addBundle(context, dirs.data, frame.files, NAMED_FILES));
   await onDisk(context, () => addBundle(context, dirs.data, frame.files, KEPT_FILES, { wanted }));

@@ -1,15 +1,13 @@
 /** A replica's recovery_min_apply_delay, and the history that it needs to keep that delay over a restart. */
-import { promises as fs } from 'node:fs';
-import path from 'node:path';
 import { errorMessage, isDbError } from '../../base/errors.js';
 import type { Lsn } from '../../engine/lsn.js';
 import type { RunDirs } from '../dirs.js';
 import { settingValues } from '../files/named-files.js';
-import { addBundle } from '../files/volume-bundles.js';
-import { NAMED_FILES } from '../files/volume-files.js';
+import { writeFiles } from '../files/file-bundle.js';
+import { findEdits } from '../settings/edits.js';
 import { LeaseKeeper } from '../nodes/lease.js';
 import type { RunContext } from '../run/context.js';
-import { replaceSettingsFiles, type VolumeFiles } from './settings-files.js';
+import { withVolumeSettings, type VolumeFiles } from './settings-files.js';
 
 const SETTING = 'recovery_min_apply_delay';
 const UNIT_MS: Readonly<Record<string, number>> = {
@@ -37,17 +35,13 @@ export async function delayIn({ config }: Pick<RunContext, 'config'>, dataDir: s
   return millisecondsOf(own?.[1] ?? (await settingValues(dataDir)).get(SETTING)?.value ?? '0');
 }
 
-/** The delay decides as of when the data directory is made, so the volume's files are read beside it. */
-export async function delayOfStart(context: RunContext, dirs: RunDirs, files: VolumeFiles): Promise<number> {
-  const directory = path.join(path.dirname(dirs.data), 'settings');
-  await fs.mkdir(directory, { mode: 0o700 });
-  try {
-    await replaceSettingsFiles(directory, files, null);
-    await addBundle(context, directory, files, NAMED_FILES);
-    return await delayIn(context, directory);
-  } finally {
-    await fs.rm(directory, { recursive: true, force: true });
-  }
+/** The delay decides as of when the data directory is made, so the volume's files and the edits are read beside it. */
+export function delayOfStart(context: RunContext, dirs: RunDirs, files: VolumeFiles): Promise<number> {
+  return withVolumeSettings(context, dirs, files, async (directory) => {
+    const edits = await findEdits(dirs.current, context.config.settings);
+    await writeFiles(directory, edits?.files.filter(({ content }) => content !== null) ?? [], null, true);
+    return delayIn(context, directory);
+  });
 }
 
 /**

@@ -10,15 +10,12 @@ import { writePosition } from '../run/replay-position.js';
 import { syncSlots } from './own-slots.js';
 import { LagMeter } from './lag-meter.js';
 import { PostgresRun } from '../run/postgres-run.js';
-import { setEditsAside } from '../settings/take-edits.js';
-import { newestFiles, checkSettingsFiles, replaceSettingsFiles, type VolumeFiles } from './settings-files.js';
+import { newestFiles, updateSettingsFiles, type VolumeFiles } from './settings-files.js';
 import type { ReplicaPoint } from './start-point.js';
 import { startReplica, type ReplicaParts, type ReplicaStartOptions } from './start.js';
 import type { HotStandbyFeedback } from '../../pgwire/replication.js';
 import { lacking, readControlFile } from '../postgres/standby-limits.js';
 import type { StopMode } from '../../postgres/process.js';
-import { addBundle } from '../files/volume-bundles.js';
-import { NAMED_FILES } from '../files/volume-files.js';
 import { VolumeSessions } from '../postgres/sessions.js';
 import { SlotWatch } from '../slots/slot-watch.js';
 import type { RunContext } from '../run/context.js';
@@ -126,7 +123,7 @@ export class ReplicaRun extends PostgresRun {
 
   /**
    * Puts the volume's settings files, as of `from` at least, into the data
-   * directory; then PostgreSQL reads them. Throws NODE_NONE_READABLE.
+   * directory; then PostgreSQL reads them. Throws NODE_NONE_READABLE, COMPUTE_SETTINGS_CONFLICT.
    */
   reload(from: Lsn): Promise<void> {
     // Reloads are serialized, or one would mistake the files that another is writing for a user's edits.
@@ -138,17 +135,15 @@ export class ReplicaRun extends PostgresRun {
     const { install, log } = this.context;
     const { dirs, postgres, relay, settings } = this.parts;
     const files = await newestFiles(this.context, lsn(Math.max(from, relay.commitLsn)));
-    await setEditsAside(this.context, dirs, settings, 'reload');
-    const changed = await replaceSettingsFiles(dirs.data, files, install.runAs);
+    const conflict = await updateSettingsFiles(this.context, dirs, settings, files);
     this.files = files;
-    await addBundle(this.context, dirs.data, files, NAMED_FILES, { replace: true });
-    await checkSettingsFiles(this.context, dirs.data, settings);
     await this.context.warnings.updateFallback(install, dirs.data);
     await this.parts.restartLease.require({ hasDelay: (await delayIn(this.context, dirs.data)) > 0 });
     // A start after a crash could not tell how far replay had come under a shorter delay.
     if (!this.stopping) await this.notePosition();
-    log.info({ changed }, 'updated the settings files from the volume');
+    log.info('updated the settings files from the volume');
     postgres.signal('SIGHUP');
+    if (conflict) throw conflict;
   }
 
   protected async stopNow(mode: StopMode): Promise<void> {

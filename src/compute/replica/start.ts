@@ -4,7 +4,8 @@ import { historyFile } from '../../engine/copies/timeline.js';
 import { DbError } from '../../base/errors.js';
 import { formatLsn, INVALID_LSN, type Lsn } from '../../engine/lsn.js';
 import { relaySocketDir, type RunDirs } from '../dirs.js';
-import { setEditsAside } from '../settings/take-edits.js';
+import { settingsFilesIn } from '../settings/edits.js';
+import { takeEdits } from '../settings/take-edits.js';
 import { isGone } from '../nodes/read-errors.js';
 import type { LeaseKeeper } from '../nodes/lease.js';
 import { readUnchanged } from '../nodes/unchanged.js';
@@ -12,10 +13,10 @@ import { LogRelay } from './log-relay.js';
 import type { DiskCache } from '../pagein/disk-cache.js';
 import type { DatabaseDirectories } from '../pagein/database-directories.js';
 import type { PageAgent, PageSource } from '../pagein/page-agent.js';
-import { standbySettings, writeManagedFiles } from '../postgres/settings.js';
+import { standbySettings } from '../postgres/settings.js';
 import { delayOfStart, RestartLease } from './apply-delay.js';
 import { readPosition, writePosition } from '../run/replay-position.js';
-import { newestFiles, checkSettingsFiles, type VolumeFiles } from './settings-files.js';
+import { newestFiles, noteSettingsFiles, type VolumeFiles } from './settings-files.js';
 import { addSlots, lastSlots } from './own-slots.js';
 import { addOtherFiles } from '../run/last-files.js';
 import { settingsForSlots } from '../slots/slots-at-start.js';
@@ -140,13 +141,14 @@ export async function startReplica(
     };
     const warmer = await warmerOfStart(context, local, starting, onFailure, stop);
     const directories = await makeStandbyDir(context, dirs, point, files, lease, warmer, stop);
+    const unedited = await onDisk(context, () => settingsFilesIn(dirs.data, settings));
+    const edited = await onDisk(context, () => takeEdits(context, dirs, settings));
     await onDisk(context, () => writeFiles(dirs.data, statistics(point.state), install.runAs, true));
     if (resumption) {
       const slots = await onDisk(context, () => addSlots(context, dirs, resumption, point));
       Object.assign(settings, (await settingsForSlots(context, dirs.data, settings, slots)).settings);
     }
     const madeMs = performance.now() - begun;
-    await onDisk(context, () => setEditsAside(context, dirs, settings, 'start'));
     const relay = new LogRelay(links, log);
     const server = new ReplicationServer(relay, {
       socketPath: path.join(socketDir, `.s.PGSQL.${config.port}`),
@@ -193,7 +195,10 @@ export async function startReplica(
     await onDisk(context, () => source.readLsn?.raise(point.minRecoveryPoint));
     onReached();
     cache?.start(cachedVolume(context, source, agent, progressOfReplay));
-    await onDisk(context, () => checkSettingsFiles(context, dirs.data, settings));
+    const rewritten = [...context.warnings.rewritten].map(([name, content]) => ({ name, content }));
+    await onDisk(context, () =>
+      noteSettingsFiles(context, dirs, settings, [...unedited, ...rewritten], edited?.files ?? []),
+    );
     await borrower.begun;
     relay.onEpoch = () => warmer.saw(point.redo, relay.history);
     relay.onEpoch();
@@ -247,7 +252,7 @@ async function makeStandbyDir(
   warmer: CacheWarmer,
   stop: AbortSignal | undefined,
 ): Promise<DatabaseDirectories> {
-  const { config, install, reader, log } = context;
+  const { install, reader, log } = context;
   const { frame, relations } = await untilStopped(readContents(context, lsn, lease), stop);
   const signal = { name: 'standby.signal', content: Buffer.alloc(0) };
   const directories = await onDisk(context, () =>
@@ -269,7 +274,6 @@ async function makeStandbyDir(
   // The timeline may have begun after the checkpoint, or after the volume's files were read.
   if (timeline.ancestors.length > 0)
     await onDisk(context, () => writeFiles(dirs.data, [historyFile(timeline)], install.runAs, true));
-  await onDisk(context, () => writeManagedFiles(config, dirs, install));
   await onDisk(context, () => addBundle(context, dirs.data, settings, NAMED_FILES));
   await onDisk(context, () => addOtherFiles(context, dirs, frame.files));
   log.info(

@@ -207,7 +207,7 @@ export class ReplicationClient {
     if (body.length < 4) throw this.channel.garbled('an authentication message that is cut short');
     if (body.readInt32BE(0) !== 0)
       throw new DbError('NET_PG_REFUSED', 'PostgreSQL asks the compute daemon for a password', {
-        hint: 'The daemon relies on its own peer rule in the managed pg_hba file.',
+        hint: 'The daemon relies on its own peer rule, which precedes those of pg_hba.conf.',
       });
   }
 

@@ -50,12 +50,11 @@ export class FileWatch {
     const { socketDir, port, name } = config;
     const below = (directory: string, names: readonly string[]): string[] =>
       names.map((one) => path.join(directory, one));
-    this.directories = [socketDir, dirs.root, dirs.managed, path.dirname(dirs.data), dirs.data, dirs.maps];
+    this.directories = [socketDir, dirs.root, path.dirname(dirs.data), dirs.data, dirs.maps];
     const fixed = [
       ...this.directories,
       ...[dirs.current, dirs.walGate, dirs.agentSocket, activatorSocketPath(socketDir, name)],
       ...[socketDir, relaySocketDir(socketDir)].map((directory) => path.join(directory, `.s.PGSQL.${port}`)),
-      ...below(dirs.managed, ['pg_hba.conf', 'pg_ident.conf']),
       ...below(dirs.data, [...SUBDIRS, 'PG_VERSION', 'global/pg_control']),
       ...below(dirs.maps, ['databases', 'read-lsn', 'sweeps']),
     ];

@@ -9,7 +9,7 @@ import { createSweepCounter, type DiskCache } from '../pagein/disk-cache.js';
 import { refuseCustomRmgrs } from '../postgres/custom-rmgr.js';
 import { hasUsualWorkers, startWithOneWorker } from './io-workers.js';
 import { PostgresProcess } from '../../postgres/process.js';
-import { insteadOfRefused } from '../postgres/settings.js';
+import { accessEnvironment, insteadOfRefused } from '../postgres/settings.js';
 import { withoutEffect } from '../settings/without-effect.js';
 import { untilStopped } from '../../base/time/waiting.js';
 import type { RunContext } from './context.js';
@@ -50,6 +50,7 @@ export async function startPostgres(
   });
   const env = {
     ...paging,
+    ...accessEnvironment(config, dirs, install),
     ...outboundEnvironment(config, wanted['listen_addresses'] ?? ''),
     ...(config.isMasked && { AURORA_PAGEIN_MASKED: '1' }),
     ...(config.keepsPassword && { AURORA_PAGEIN_KEEPS_PASSWORD: '1' }),
@@ -66,7 +67,11 @@ export async function startPostgres(
     const server = { install, dataDir: dirs.data, settings: inUse };
     // The WAL of a point-in-time compute never reaches storage.
     if (!config.past) await untilStopped(refuseCustomRmgrs(server), stop);
-    const start = (): Promise<PostgresProcess> => PostgresProcess.start({ ...server, env, logFile }, stop);
+    // The library opens a corrected copy in place of postgresql.conf, so that PostgreSQL names the file that a user can edit.
+    const { config_file: fallback, ...others } = inUse;
+    const withCopy = { ...env, ...(fallback !== undefined && { AURORA_PAGEIN_FALLBACK: fallback }) };
+    const start = (): Promise<PostgresProcess> =>
+      PostgresProcess.start({ ...server, settings: others, env: withCopy, logFile }, stop);
     if (!isSmallPrimary || !hasUsualWorkers(values, inUse)) return start();
     const onError = (err: unknown): void =>
       context.log.warn({ err: errorMessage(err) }, 'could not add I/O workers');

@@ -42,6 +42,7 @@ export async function withSettings<T>(
 ): Promise<T> {
   const { warnings, log, install } = context;
   warnings.set('ignored', null);
+  warnings.set('conflict', null);
   warnings.set('next', null);
   warnings.set('unstored', null);
   warnings.rewritten.clear();

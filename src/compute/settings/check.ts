@@ -1,6 +1,5 @@
 /** The check of settings files: PostgreSQL itself is asked whether it could start with them. */
 import { execFile } from 'node:child_process';
-import { promises as fs } from 'node:fs';
 import path from 'node:path';
 import { DbError } from '../../base/errors.js';
 import { customRmgrError } from '../postgres/custom-rmgr.js';
@@ -50,8 +49,8 @@ export async function readSettings(
     // Root must not read a link's target for others; an ordinary user gains nothing by a link.
     if (typeof found === 'string' && process.getuid?.() === 0)
       throw badSettings(`"${name}" is a link to "${found}": the volume keeps the file itself`);
-    const content = typeof found === 'string' ? await fs.readFile(found) : found;
-    if (content) config.push({ name, content });
+    const content = typeof found === 'string' ? await readInside('/', found) : found;
+    if (Buffer.isBuffer(content)) config.push({ name, content });
   }
   return { config, named: await namedFiles(dataDir, settings, root) };
 }

@@ -20,6 +20,8 @@ export type KnownContent = readonly [name: string, digest: string];
 export interface Baseline {
   readonly role: ComputeRole;
   readonly known: readonly KnownContent[];
+  /** A primary's own files (own-files.ts). All edits of a replica are its own. */
+  readonly own?: readonly KnownContent[];
 }
 
 export interface Edit {
@@ -67,8 +69,12 @@ function hadContent(baseline: Baseline | null, name: string): boolean {
   return baseline?.known.some(([file, key]) => file === name && key !== digest('')) ?? false;
 }
 
-export async function writeBaseline(dataDir: string, baseline: Baseline): Promise<void> {
-  await replaceFile(baselineFile(dataDir), JSON.stringify(baseline), { isDurable: false });
+export async function writeBaseline(
+  dataDir: string,
+  baseline: Baseline,
+  { isDurable = false } = {},
+): Promise<void> {
+  await replaceFile(baselineFile(dataDir), JSON.stringify(baseline), { isDurable });
 }
 
 /** Reads the settings files and all that they name. `settings`: those of the command line. */
@@ -107,7 +113,7 @@ export async function namesOfSettings(place: string, settings: Settings): Promis
   return new Set([...(baseline?.known ?? []).map(([name]) => name), ...files.map(({ name }) => name)]);
 }
 
-async function readBaseline(dataDir: string): Promise<Baseline | null> {
+export async function readBaseline(dataDir: string): Promise<Baseline | null> {
   return unlessAbsent(readJson<Baseline>(baselineFile(dataDir)), null, ...UNREACHABLE, 'EISDIR');
 }
 

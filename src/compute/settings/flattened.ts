@@ -5,6 +5,7 @@
  */
 import { execFile } from 'node:child_process';
 import path from 'node:path';
+import { removeFile } from '../../base/absent-files.js';
 import { writeFiles } from '../files/file-bundle.js';
 import { confEntries, isInclude, namedFiles, quotedValue } from '../files/named-files.js';
 import type { PgInstall } from '../../postgres/install.js';
@@ -61,23 +62,24 @@ export async function flatten(install: PgInstall, dataDir: string): Promise<Flat
   return (await expand(MAIN_FILE, [])) ?? [];
 }
 
-/** Writes the copy from the files as they are now. Returns whether any line of it is still replaced. */
+/** Writes the copy from the files as they are now, or removes it if no line is replaced any more. Returns whether it exists. */
 export async function writeFallback(
   install: PgInstall,
   dataDir: string,
   replacements: Replacements,
 ): Promise<boolean> {
   const lines = await flatten(install, dataDir);
-  const isNeeded = lines.some((line) => replacements.has(keyOf(line)));
+  if (!lines.some((line) => replacements.has(keyOf(line)))) {
+    removeFile(path.join(dataDir, FALLBACK_FILE));
+    return false;
+  }
   const text = [
     '# Written by OpenAurora at each start and reload; edits here are lost.',
-    ...(isNeeded
-      ? lines.map((line) => replacements.get(keyOf(line)) ?? line.text)
-      : [`include '${MAIN_FILE}'`]),
+    ...lines.map((line) => replacements.get(keyOf(line)) ?? line.text),
   ];
   const content = Buffer.from(`${text.join('\n')}\n`);
   await writeFiles(dataDir, [{ name: FALLBACK_FILE, content }], install.runAs, true);
-  return isNeeded;
+  return true;
 }
 
 /**

@@ -1,5 +1,5 @@
 /** Stores changed settings files in the volume, so that the next data directory has them. */
-import { statSync } from 'node:fs';
+import { existsSync, statSync } from 'node:fs';
 import path from 'node:path';
 import { DbError, errorMessage, isDbError } from '../../base/errors.js';
 import { encodeFileMessage, FILE_MESSAGE_PREFIX } from '../../engine/pages/effects/files.js';
@@ -12,7 +12,9 @@ import { PRELOAD, refuseCustomRmgrs } from '../postgres/custom-rmgr.js';
 import type { PgInstall } from '../../postgres/install.js';
 import { refuseNewInFile } from '../postgres/refused-settings.js';
 import { checkSettings, readSettings, type SettingsOnDisk } from './check.js';
-import { digest, isEmptied, knownContents, writeBaseline, type KnownContent } from './edits.js';
+import { digest, isEmptied, knownContents, readEach, writeBaseline, type KnownContent } from './edits.js';
+import { configForVolume, namedForVolume, ownContents, stillOwn, type OwnFile } from './own-files.js';
+import type { TakenEdits } from './take-edits.js';
 import { refuseWithoutEffect, withoutEffect } from './without-effect.js';
 import { withLeftOut, type SettingsWarnings } from './trial.js';
 import { VolumeSessions, type SessionServer } from '../postgres/sessions.js';
@@ -60,7 +62,8 @@ export class ConfigFiles {
   /** Digests of the volume's files. */
   private readonly stored = new Map<string, string>();
   /** The files that settings name, as the volume has them. */
-  private named: readonly KnownContent[] = [];
+  private named: readonly NamedFile[] = [];
+  private own: readonly OwnFile[] = [];
   /**
    * Settings as the volume has them. Refused ones among them are ignored, and are no reason to refuse a file
    * that still has them.
@@ -90,11 +93,11 @@ export class ConfigFiles {
 
   /**
    * `known`: the files as they came from the volume. `edited`: the files with the edits that this start has
-   * taken, which are stored now. Throws COMPUTE_STORE_FILE.
+   * taken, which are stored now, apart from the compute's own. Throws COMPUTE_STORE_FILE.
    */
   async start(
     known: readonly { name: string; content: Buffer }[],
-    edited: SettingsOnDisk | null = null,
+    edited: TakenEdits | null = null,
   ): Promise<void> {
     const { secret, log } = this.options;
     for (const { name, content } of known) {
@@ -104,15 +107,17 @@ export class ConfigFiles {
         await unpackFiles(secret, name, content).then(
           (files) => {
             this.stored.set(name, digest(listed(files)));
-            this.named = knownContents(files);
+            this.named = files;
           },
           (err: unknown) =>
             log.warn({ err: errorMessage(err) }, 'files that settings name will be stored again'),
         );
     }
+    this.setOwn(edited?.own ?? []);
     if (edited) {
-      await this.storeNamed(edited.named.files);
-      for (const { name, content } of edited.config) await this.storeBegun(name, content);
+      const { config, named } = this.forVolume(edited.found);
+      await this.storeNamed(named.files);
+      for (const { name, content } of config) await this.storeBegun(name, content);
     }
     const begun = await this.read();
     await this.saveBaseline();
@@ -120,6 +125,7 @@ export class ConfigFiles {
     if (this.has(NAMED_FILES) && !this.has(OPEN_FILES) && !begun.isNew)
       await this.storeBundles(begun.found.named.files);
     if (begun.changed.length === 0 && !begun.isNew) this.judged = begun.all; // it has just started with them
+    else this.seen = '';
     this.checkSoon();
   }
 
@@ -148,7 +154,7 @@ export class ConfigFiles {
     await this.refuseAltered(content.toString(), before.toString());
     this.outgoing = digest(before);
     const { files } = await namedFiles(dataDir, settings, root, content.toString());
-    await this.storeNamed(files);
+    await this.storeNamed(this.namedForVolume(files));
     const [volume, started] = [this.texts.get(name), warnings.rewritten.get(name)];
     if (volume === undefined || !started) return this.store(name, content);
     const wanted = Buffer.from(withLeftOut(volume, started.toString(), content.toString()));
@@ -204,6 +210,27 @@ export class ConfigFiles {
     });
   }
 
+  private setOwn(own: readonly OwnFile[]): void {
+    this.own = own;
+    this.options.warnings.ownFiles = own.map(({ name }) => name);
+  }
+
+  private forVolume({ config, named }: SettingsOnDisk): SettingsOnDisk {
+    return {
+      config: configForVolume(config, this.own),
+      named: { ...named, files: this.namedForVolume(named.files) },
+    };
+  }
+
+  private namedForVolume(files: readonly NamedFile[]): readonly NamedFile[] {
+    return namedForVolume(
+      files,
+      this.own,
+      this.named,
+      (name) => !existsSync(path.join(this.options.dataDir, name)),
+    );
+  }
+
   private async refuseAltered(text: string, before: string): Promise<void> {
     const { install, dataDir, settings } = this.options;
     refuseWithoutEffect(text, before, settings);
@@ -222,13 +249,13 @@ export class ConfigFiles {
     const bundle = digest(listed(files));
     for (const { name, content } of await packNamed(this.options.secret, files))
       await this.storeAs(name, name === NAMED_FILES ? bundle : digest(content), content);
-    this.named = knownContents(files);
+    this.named = files;
     await this.saveBaseline();
   }
 
   /**
    * Records for the next start which contents are not edits, as in isKnown(). A failure, for example on a
-   * full disk, does not undo the store: with an old baseline that start only copies an edit aside instead of
+   * full disk, does not undo the store: with an old baseline that start at worst doubts an edit instead of
    * applying it.
    */
   private saveBaseline(): Promise<void> {
@@ -236,11 +263,12 @@ export class ConfigFiles {
     const known: KnownContent[] = [
       ...[...this.stored].filter(([name]) => (CONFIG_FILES as readonly string[]).includes(name)),
       ...knownContents([...warnings.rewritten].map(([name, content]) => ({ name, content }))),
-      ...this.named,
+      ...knownContents(this.named),
     ];
     if (this.outgoing !== '') known.push([ALTERED_FILE, this.outgoing]);
+    const own = ownContents(this.own);
     return (this.noting = this.noting
-      .then(() => writeBaseline(dataDir, { role: 'primary', known }))
+      .then(() => writeBaseline(dataDir, { role: 'primary', known, own }, { isDurable: own.length > 0 }))
       .catch((err: unknown) =>
         log.warn({ err: errorMessage(err) }, 'the baseline of the settings files could not be written'),
       ));
@@ -299,7 +327,9 @@ export class ConfigFiles {
   private async read(): Promise<Read> {
     const { dataDir, settings, root, warnings, log } = this.options;
     this.seen = this.appearance();
-    const found = await readSettings(dataDir, settings, root);
+    const onDisk = await readSettings(dataDir, settings, root);
+    this.setOwn(stillOwn(this.own, await readEach(dataDir, warnings.ownFiles)));
+    const found = this.forVolume(onDisk);
     const { config, named } = found;
     if (named.looked.join() !== this.looked.join()) {
       this.looked = named.looked;

@@ -1,6 +1,7 @@
 /**
- * Carries edits from the former data directory into a new one, or copies them aside and says why. The former
- * directory stays until the start has stored or copied them, so a start that fails or is killed loses none.
+ * Carries edits from the former data directory into a new one. Edits that cannot be applied are copied aside, unless
+ * they concern who gets in: then the start fails. The former directory stays until the start has succeeded, so a
+ * start that fails or is killed loses no edit.
  */
 import { promises as fs } from 'node:fs';
 import os from 'node:os';
@@ -9,18 +10,26 @@ import type { Logger } from 'pino';
 import { DbError, isDbError } from '../../base/errors.js';
 import type { RunDirs } from '../dirs.js';
 import { writeFiles } from '../files/file-bundle.js';
-import { settingValues } from '../files/named-files.js';
 import { ALTERED_FILE, CONFIG_FILES, isConf } from '../files/volume-files.js';
 import type { PgInstall } from '../../postgres/install.js';
 import { refuseNewInFile } from '../postgres/refused-settings.js';
 import { checkSettings, readSettings, type SettingsOnDisk } from './check.js';
+import { accessTest, markConflicts, undecided } from './conflicts.js';
 import { copyEdits, editCopies } from './edit-copies.js';
-import { digest, findEdits, isInBaseline, readEach, type Edit, type Edits } from './edits.js';
+import {
+  digest,
+  findEdits,
+  isInBaseline,
+  knownContents,
+  readEach,
+  writeBaseline,
+  type Edit,
+  type Edits,
+} from './edits.js';
+import { isOwn, syncOwnFiles, type OwnFile } from './own-files.js';
 import type { SettingsWarnings } from './trial.js';
 
 const SECTOR_BYTES = 512;
-const ACCESS_FILES = ['pg_hba.conf', 'pg_ident.conf'];
-const NOT_PRIMARY = "only the primary's files count, and a replica has those of the volume";
 
 interface Context {
   readonly install: PgInstall;
@@ -31,75 +40,122 @@ interface Context {
 type Dirs = Pick<RunDirs, 'root' | 'current' | 'data'>;
 type Settings = Readonly<Record<string, string>>;
 
+export interface TakenEdits {
+  /** The settings files with the edits. */
+  readonly found: SettingsOnDisk;
+  readonly files: readonly Edit[];
+  /** Those of them that the volume is not to get. */
+  readonly own: readonly OwnFile[];
+}
+
 /**
- * Applies the edits to a primary's new data directory, all or none, as a reload would store them. Returns the
- * resulting settings, which the volume should get, or null if no edit was applied. Throws COMPUTE_BAD_SETTINGS
- * if edits with an error concern who gets in, or TLS: the volume's files may admit what the user has meant to forbid.
+ * Applies the edits to a new data directory that has the volume's files, all or none. Returns null if it has applied
+ * none. Throws COMPUTE_BAD_SETTINGS and COMPUTE_SETTINGS_CONFLICT if it cannot apply edits that concern who gets in:
+ * the volume's files may admit what the user has meant to forbid.
  */
 export async function takeEdits(
   context: Context,
   dirs: Dirs,
   settings: Settings,
-): Promise<SettingsOnDisk | null> {
-  const edits = await newEdits(dirs, settings);
-  const outcome = edits && ((await doubtAbout(edits)) ?? (await tryEdits(context, dirs, settings, edits)));
+): Promise<TakenEdits | null> {
+  const edits = await newEdits(dirs.current, dirs.data, settings);
+  const outcome = edits && (await applied(context, dirs, settings, edits));
   const isRefused = typeof outcome === 'string';
   if (edits && isRefused) await copyEdits(dirs.root, edits.files, outcome);
-  await listEditCopies(context, dirs);
-  return isRefused ? null : outcome;
+  context.warnings.copies = await editCopies(dirs.root);
+  for (const { text } of context.warnings.copies)
+    context.log.warn({ code: 'COMPUTE_SETTINGS_IGNORED' }, text);
+  if (!edits || !outcome || isRefused) return null;
+  const own = edits.files.flatMap((file, i) =>
+    isOwn(edits.baseline, file) ? { ...file, stored: edits.stored[i]!.content } : [],
+  );
+  await syncOwnFiles(dirs.data, edits.files);
+  return { found: outcome, files: edits.files, own };
 }
 
-/** Copies the edits aside before a replica gets the volume's files, by a `start` or a `reload`. */
-export async function setEditsAside(
-  context: Context,
-  dirs: Dirs,
-  settings: Settings,
-  at: 'start' | 'reload',
-): Promise<void> {
-  const edits = await (at === 'start' ? newEdits(dirs, settings) : findEdits(dirs.data, settings));
-  if (edits) await copyEdits(dirs.root, edits.files, NOT_PRIMARY);
-  await listEditCopies(context, dirs);
-}
-
-async function listEditCopies({ warnings, log }: Context, { root }: Dirs): Promise<void> {
-  warnings.copies = await editCopies(root);
-  for (const { text } of warnings.copies) log.warn({ code: 'COMPUTE_SETTINGS_IGNORED' }, text);
-}
-
-interface NewEdits extends Edits {
+export interface NewEdits extends Edits {
   /** The same files as the volume has them. */
   readonly stored: readonly Edit[];
+  /** For each file, whether its edit concerns who gets in. */
+  readonly ofAccess: readonly boolean[];
 }
 
-/** Finds the former directory's edits, without those that have reached the volume after all. */
-async function newEdits(dirs: Dirs, settings: Settings): Promise<NewEdits | null> {
-  const edits = await findEdits(dirs.current, settings);
+/** Finds the edits in the data directory at `place`, without those that the volume has. `volumeDir` has the volume's files. */
+export async function newEdits(
+  place: string,
+  volumeDir: string,
+  settings: Settings,
+): Promise<NewEdits | null> {
+  const edits = await findEdits(place, settings);
   if (!edits) return null;
-  const stored = await readEach(
-    dirs.data,
+  const all = await readEach(
+    volumeDir,
     edits.files.map(({ name }) => name),
   );
   const key = ({ content }: Edit): string | null => content && digest(content);
-  const differs = (_: Edit, i: number): boolean => key(stored[i]!) !== key(edits.files[i]!);
-  const files = edits.files.filter(differs);
-  return files.length === 0 ? null : { ...edits, files, stored: stored.filter(differs) };
+  const isNew = await Promise.all(
+    edits.files.map(
+      async (file, i) => key(all[i]!) !== key(file) && !(await isRemnant(edits.dataDir, file, all[i]!)),
+    ),
+  );
+  const [files, stored] = [edits.files.filter((_, i) => isNew[i]), all.filter((_, i) => isNew[i])];
+  if (files.length === 0) return null;
+  const concernsAccess = await accessTest([edits.dataDir, volumeDir], settings);
+  return { ...edits, files, stored, ofAccess: files.map((file, i) => concernsAccess(file, stored[i]!)) };
 }
 
-/** Returns why the edits must not replace the volume's files, even if PostgreSQL accepts them. */
-async function doubtAbout({ dataDir, baseline, files, stored }: NewEdits): Promise<string | null> {
-  if (baseline === null) return 'the volume has another version, and it is not known which is newer';
-  if (baseline.role !== 'primary') return NOT_PRIMARY;
-  const changed = stored.find((file) => !isInBaseline(baseline, file));
-  if (changed) return `${changed.name} has changed in the volume, too`;
-  // Nothing in a data directory is synced: after a power failure a file may be short, or have zeros in it.
-  const bootMs = Date.now() - os.uptime() * 1000;
-  for (const { name, content } of files) {
-    const looksTorn =
-      Buffer.isBuffer(content) && (content.length % SECTOR_BYTES === 0 || content.includes(0));
-    if (looksTorn && (await fs.stat(path.join(dataDir, name))).mtimeMs < bootMs)
-      return `${name} may have been cut off when the machine went down`;
+/** Returns the settings with the edits, or why they are refused. */
+async function applied(
+  context: Context,
+  dirs: Dirs,
+  settings: Settings,
+  edits: NewEdits,
+): Promise<SettingsOnDisk | string> {
+  const { dataDir, baseline, files, stored, ofAccess } = edits;
+  const doubts = await Promise.all(files.map((_, i) => doubtAbout(edits, i)));
+  const doubt = doubts.find((why) => why !== null);
+  if (doubt !== undefined && !ofAccess.includes(true)) return doubt;
+  if (doubt !== undefined) {
+    const doubted = stored.filter((_, i) => doubts[i] !== null);
+    await markConflicts(dataDir, doubted, context.install.runAs);
+    const others = baseline?.known.filter(([name]) => !doubted.some((file) => file.name === name)) ?? [];
+    const known = [...others, ...knownContents(doubted)];
+    await writeBaseline(dataDir, { role: 'primary', ...baseline, known }, { isDurable: true });
   }
-  return null;
+  const conflict = await undecided(dirs.current, files);
+  if (conflict) throw conflict;
+  return tryEdits(context, dirs, settings, edits);
+}
+
+/** Returns why an edit must not replace the volume's file, even if PostgreSQL accepts it. */
+async function doubtAbout(
+  { dataDir, baseline, files, stored, ofAccess }: NewEdits,
+  i: number,
+): Promise<string | null> {
+  const file = files[i]!;
+  if (baseline === null) return 'the volume has another version, and it is not known which is newer';
+  // As in PostgreSQL, a server's own file does not change with the primary's.
+  const mayDiffer = isOwn(baseline, file) && !ofAccess[i];
+  if (!mayDiffer && !isInBaseline(baseline, stored[i]!)) return `${file.name} has changed in the volume, too`;
+  return (await looksTorn(dataDir, file))
+    ? `${file.name} may have been cut off when the machine went down`
+    : null;
+}
+
+/** A data directory is not synced: after a power failure a file may be short, or have zeros in it. */
+async function looksTorn(dataDir: string, { name, content }: Edit): Promise<boolean> {
+  if (!Buffer.isBuffer(content) || (content.length % SECTOR_BYTES !== 0 && !content.includes(0)))
+    return false;
+  return (await fs.stat(path.join(dataDir, name))).mtimeMs < Date.now() - os.uptime() * 1000;
+}
+
+/** Whether a file is what a power failure has left of the volume's. A user who removes the last lines leaves whole ones. */
+async function isRemnant(dataDir: string, file: Edit, { content: stored }: Edit): Promise<boolean> {
+  const { content } = file;
+  if (!Buffer.isBuffer(content) || !Buffer.isBuffer(stored) || !(await looksTorn(dataDir, file)))
+    return false;
+  const hasWholeLines = !content.includes(0) && content.at(-1) === 0x0a;
+  return !hasWholeLines && content.every((byte, at) => byte === 0 || byte === stored[at]);
 }
 
 /** Returns the settings with the edits; or why they are refused, with the volume's files back in place. */
@@ -107,7 +163,7 @@ async function tryEdits(
   { install }: Context,
   dirs: Dirs,
   settings: Settings,
-  { files, directories, stored }: NewEdits,
+  { files, directories, stored, ofAccess }: NewEdits,
 ): Promise<SettingsOnDisk | string> {
   await writeFiles(dirs.data, directories, install.runAs, false);
   await putInPlace(install, dirs.data, files);
@@ -130,11 +186,9 @@ async function tryEdits(
     return found;
   } catch (err) {
     if (!isDbError(err) || !['COMPUTE_BAD_SETTINGS', 'COMPUTE_CUSTOM_RMGR'].includes(err.code)) throw err;
-    const wanted = await tlsSettings(dirs.data);
     await putInPlace(install, dirs.data, stored);
     const why = err.message.replaceAll(`${dirs.data}/`, '');
-    if (!files.some(({ name }) => ACCESS_FILES.includes(name)) && wanted === (await tlsSettings(dirs.data)))
-      return why;
+    if (!ofAccess.includes(true)) return why;
     throw new DbError(
       'COMPUTE_BAD_SETTINGS',
       `the edited settings change access rules or TLS, and have an error: ${why}`,
@@ -144,14 +198,6 @@ async function tryEdits(
       },
     );
   }
-}
-
-async function tlsSettings(dataDir: string): Promise<string> {
-  const values = [...(await settingValues(dataDir))].filter(([name]) => name.startsWith('ssl'));
-  return values
-    .map(([name, { value }]) => `${name}=${value}`)
-    .sort()
-    .join('\n');
 }
 
 async function putInPlace({ runAs }: PgInstall, dataDir: string, files: readonly Edit[]): Promise<void> {

@@ -75,7 +75,7 @@ async function trialFiles({ dataDir, files }: TriedServer): Promise<NamedFile[]>
       own.map(async (name) => ({ name, content: await fs.readFile(path.join(dataDir, name)) })),
     )),
     ...files,
-    // As in the managed file, a rule of ours comes first: so PostgreSQL does not refuse a file without rules.
+    // As in a real start, a rule of ours comes first: so PostgreSQL does not refuse a file without rules.
     { name: ACCESS_FILE, content: Buffer.from('local all all reject\ninclude "pg_hba.conf"\n') },
   ];
 }
@@ -219,13 +219,16 @@ function values(text: string): Map<string, string> {
  * The subjects of the messages in a compute's status. ignored: this start omitted a setting; next: the next
  * one would have to; unstored: a changed file is not in the volume; fixed, given: the files, or the compute's
  * configuration, ask for a value that has no effect; raised: a value is too small to start with; delay: a
- * replica has started further on than recovery_min_apply_delay allows.
+ * replica has started further on than recovery_min_apply_delay allows; conflict: an edit waits for a decision
+ * (conflicts.ts).
  */
-type Subject = 'ignored' | 'next' | 'unstored' | 'fixed' | 'given' | 'raised' | 'delay';
+type Subject = 'conflict' | 'ignored' | 'next' | 'unstored' | 'fixed' | 'given' | 'raised' | 'delay';
 
 export class SettingsWarnings {
   /** Edits that were not taken. Each is reported for as long as its copy is there. */
   copies: readonly EditCopy[] = [];
+  /** See own-files.ts. */
+  ownFiles: readonly string[] = [];
   /**
    * Settings files that a start has changed, because PostgreSQL does not start with those of the volume: by
    * name, as they are on disk.

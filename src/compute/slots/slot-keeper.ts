@@ -214,7 +214,7 @@ export class SlotKeeper extends EventEmitter<{ changed: []; checkpoint: [] }> {
   }
 
   private async read(name: string): Promise<Buffer | null> {
-    const found = await readInside(this.options.dataDir, name);
+    const found = await readInside(this.options.dataDir, name, Infinity);
     return Buffer.isBuffer(found) ? found : null;
   }
 

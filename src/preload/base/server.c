@@ -51,6 +51,7 @@ const char *server_find_symbols(void)
         FIND(get_rolespec_name), FIND(nodeToString);
     FIND(ReserveExternalFD), FIND(MyDatabaseId), FIND(MyDatabaseTableSpace), FIND(MyProcPort),
         FIND(PgReloadTime), FIND(pg_strong_random);
+    FIND(IsUnderPostmaster), FIND(HbaFileName), FIND(IdentFileName);
     FIND(CurrentResourceOwner), FIND(ResourceOwnerCreate), FIND(ResourceOwnerDelete);
     FIND(pg_hmac_create), FIND(pg_hmac_init), FIND(pg_hmac_update), FIND(pg_hmac_final), FIND(pg_hmac_free);
     FIND(table_open), FIND(table_close), FIND(systable_beginscan), FIND(systable_getnext),

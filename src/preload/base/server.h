@@ -37,7 +37,8 @@ struct server {
     struct slot **MyReplicationSlot;
     const uint64_t *XactLastRecEnd, *XactLastCommitEnd;
     uint32_t **my_wait_event_info;
-    bool *am_walsender, *am_db_walsender;
+    bool *am_walsender, *am_db_walsender, *IsUnderPostmaster;
+    char **HbaFileName, **IdentFileName;
     int *TransactionTimeout;
     char **BufferBlocks;
     const struct buffer_descriptor **BufferDescriptors;

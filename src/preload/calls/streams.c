@@ -1,6 +1,6 @@
 /*
- * Streams on files that have a map, which stdio would read without calling our read(). Only
- * pg_read_binary_file() needs this.
+ * Streams on files that have a map, which stdio would read without calling our read(), as
+ * pg_read_binary_file() does; and streams on what stands in for a settings file.
  */
 #define _GNU_SOURCE
 #undef _FILE_OFFSET_BITS /* fopen64 is defined here as a function of its own */
@@ -8,11 +8,13 @@
 #include <fcntl.h>
 #include <stdint.h>
 #include <stdio.h>
+#include <string.h>
 #include <sys/types.h>
 #include <unistd.h>
 
 #include "../base/paths.h"
 #include "../base/real.h"
+#include "../clients/settings-files.h"
 #include "../files/maps.h"
 #include "promote.h"
 
@@ -48,6 +50,10 @@ static FILE *open_stream(const char *path, const char *mode)
 {
     ready();
     if (mode[0] != 'r') return refuses_promotion(path) ? NULL : real.fopen(path, mode);
+    char *rules = access_rules_for(path);
+    if (rules) return fmemopen(rules, strlen(rules), "r");
+    FILE *copy = settings_copy_for(path);
+    if (copy) return copy;
     int fd = mappable(path) ? open(path, O_RDONLY | O_CLOEXEC) : -1;
     if (tracked(fd)) return stream_of(fd);
     if (fd >= 0) close(fd);
