@@ -7,6 +7,7 @@ import path from 'node:path';
 import { pino } from 'pino';
 import { LogStore } from '../../src/engine/log/index.js';
 import { formatLsn, lsn, type Lsn } from '../../src/engine/lsn.js';
+import { BLCKSZ } from '../../src/engine/page/constants.js';
 import { Ingester } from '../../src/engine/pages/ingest.js';
 import type { PageStore } from '../../src/engine/pages/store.js';
 import type { StorageClient } from '../../src/net/storage-client.js';
@@ -16,6 +17,7 @@ import { LogRetention, StartHorizon, GcService } from '../../src/storage/volume/
 import { LogTimes } from '../../src/storage/volume/history/moments.js';
 import { CommittedLogReader } from '../../src/storage/volume/log/log-reader.js';
 import type { Peer } from '../../src/storage/volume/members/peers.js';
+import { pageOf } from '../engine/pages/random-page.js';
 import { StoreDirectory } from '../engine/pages/recorded-log.js';
 import { controlAt, rel, START, WrittenLog } from '../engine/pages/written-log.js';
 import { eventually } from '../helpers/cluster.js';
@@ -170,6 +172,46 @@ describe('old WAL of a storage node', function () {
     await service.stop();
     about((log.startLsn - START) / MIB, (log.endLsn - RETAINED - START) / MIB);
     assert.equal(service.counters.keysVisited, 0);
+  });
+
+  it('is followed by the space of its pages once the volume is quiet, and then by no more work', async () => {
+    const blocks = 1200;
+    const written = new WrittenLog(new Ingester(pages, { secret: null }), {
+      startLsn: pages.lastRecordLsn,
+      endLsn: pages.appliedLsn,
+    });
+    written.create(rel);
+    // Too few tables for a compaction of RocksDB's own.
+    for (let version = 0; version < 2; version++) {
+      for (let blkno = version; blkno < blocks; blkno++)
+        written.image(rel, 0, blkno, pageOf(version * blocks + blkno));
+      written.flush();
+      await pages.flush();
+    }
+    const { db } = pages.parts;
+    const blobBytes = (): number => Number(db.property('rocksdb.live-blob-file-size'));
+    assert.ok(blobBytes() > 1.9 * blocks * BLCKSZ);
+    const service = new GcService(
+      {
+        ...parts(),
+        now: () => performance.now(),
+        dir: directory.root,
+        logDir: directory.root,
+        isHeld: () => false,
+        isShort: () => false,
+        pace: new Pace(),
+        window: { current: { version: 0, timeMs: 1, bytes: 1 } },
+      },
+      { timeMs: 1, bytes: 0, leaseMs: 1, peerMs: PEER_MS },
+      { ...STORAGE_DEFAULTS.vacuum, intervalMs: 5, passMs: 1, dutyPercent: 100 },
+      pino({ level: 'silent' }),
+    );
+    service.start();
+    await eventually('the space is free', () => blobBytes() < 1.1 * blocks * BLCKSZ).finally(() =>
+      service.stop(),
+    );
+    await eventually('the rewrite has ended', () => db.reclaimWhenQuiet());
+    assert.ok(db.reclaimWhenQuiet(), 'another rewrite has begun');
   });
 
   it('is followed by its page versions, although the next pass is due after every step', async () => {

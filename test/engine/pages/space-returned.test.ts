@@ -1,15 +1,14 @@
 /** The disk space of a dropped table, of dropped groups and of replaced pages comes back. */
 import assert from 'node:assert/strict';
-import { createCipheriv } from 'node:crypto';
 import { setImmediate as nextTurn, setTimeout as sleep } from 'node:timers/promises';
 import { BLCKSZ } from '../../../src/engine/page/constants.js';
-import { pageInit } from '../../../src/engine/page/items.js';
 import { Ingester } from '../../../src/engine/pages/ingest.js';
 import { deleteDroppedInSteps, dropGroups } from '../../../src/engine/pages/upkeep/drop.js';
 import { GarbageCollector } from '../../../src/engine/pages/upkeep/garbage-collector.js';
 import { groupOf } from '../../../src/engine/placement/striping.js';
 import { DirectoryUse } from '../../../src/storage/volume/disk.js';
 import { eventually } from '../../helpers/cluster.js';
+import { HEADER_BYTES, pageOf } from './random-page.js';
 import { StoreDirectory } from './recorded-log.js';
 import { controlAt, importNothing, rel, START, WrittenLog } from './written-log.js';
 
@@ -17,18 +16,6 @@ import { controlAt, importNothing, rel, START, WrittenLog } from './written-log.
 const BLOCKS = 8200;
 /** The table that stays has one page for this many, so that it has some in every file. */
 const SPREAD = 32;
-const HEADER_BYTES = 24;
-
-/** A page that does not compress. */
-function pageOf(blkno: number): Buffer {
-  const key = Buffer.alloc(16);
-  key.writeUInt32BE(blkno);
-  const page = Buffer.alloc(BLCKSZ);
-  pageInit(page, 0);
-  page.writeUInt16LE(HEADER_BYTES, 14); // pd_upper: the page has no hole
-  createCipheriv('aes-128-ctr', key, key).update(page.subarray(HEADER_BYTES)).copy(page, HEADER_BYTES);
-  return page;
-}
 
 describe('a page store without writes', function () {
   this.timeout(120_000);

@@ -105,6 +105,12 @@ export class Family {
     return { live: this.count('live-blob-file-size') - garbage + this.count('live-sst-files-size'), garbage };
   }
 
+  /** The deletions of rows that no compaction has carried out yet. */
+  get deletions(): number {
+    const tables = this.db.getDBProperty('rocksdb.aggregated-table-properties') ?? '';
+    return Number(/# deletions=(\d+)/.exec(tables)?.[1] ?? 0) + this.count('num-deletes-active-mem-table');
+  }
+
   /** The tables and blob files that hold the rows now. */
   get files(): LiveFile[] {
     const text = this.db.getDBProperty('rocksdb.sstables') ?? '';

@@ -197,6 +197,10 @@ class RocksDbStore {
     else this.parts.rewriter.deleted(rows);
   }
 
+  reclaimWhenQuiet(): boolean {
+    return this.parts.rewriter.settled();
+  }
+
   isReclaiming(): boolean {
     return this.opened?.rewriter.isWorking ?? false;
   }

@@ -1,7 +1,7 @@
 /**
  * Frees space that RocksDB would keep. Page images lie in blob files, and such a file stays as long as one of its
  * pages does, or until it is among the oldest quarter. Only a compaction of the whole store rewrites them all. That is
- * done after the deletion of many short ranges, and when a small store has much garbage.
+ * done after the deletion of many short ranges, and when a small store has much garbage, or has some and gets no more writes.
  */
 import { randomInt } from 'node:crypto';
 import { statfs } from 'node:fs/promises';
@@ -50,6 +50,10 @@ function hasFailed(dir: string, { deletedRows, freeBytes }: Attempt): boolean {
   return last?.deletedRows === deletedRows && Math.abs(freeBytes - last.freeBytes) < CHANGE_BYTES;
 }
 
+function isMuchGarbage(live: number, garbage: number): boolean {
+  return garbage >= Math.max(live * GARBAGE_SHARE, GARBAGE_BYTES_MIN);
+}
+
 export class Rewriter {
   /** Stored in `records` until a rewrite has freed their space. */
   private deletedRows: number;
@@ -81,7 +85,23 @@ export class Rewriter {
   flushed(): void {
     if (this.isStopped || this.isWorking || isShrinking) return;
     const { live, garbage } = this.rows.bytes;
-    if (live > SMALL_BYTES || garbage < Math.max(live * GARBAGE_SHARE, GARBAGE_BYTES_MIN)) return;
+    if (live <= SMALL_BYTES && isMuchGarbage(live, garbage)) this.shrink(live);
+  }
+
+  /**
+   * For a store whose writes have ceased. RocksDB finds the garbage behind deleted rows only in a compaction, and would
+   * begin none. Returns false if the caller is to ask again, because another rewrite is running.
+   */
+  settled(): boolean {
+    if (this.isWorking || isShrinking) return false;
+    const { live, garbage } = this.rows.bytes;
+    if (this.isStopped || live > SMALL_BYTES || live + garbage < GARBAGE_BYTES_MIN) return true;
+    const hasManyDeleted = this.rows.deletions * ROWS_PER_DELETED > this.rows.count('estimate-num-keys');
+    if (hasManyDeleted || isMuchGarbage(live, garbage)) this.shrink(live);
+    return true;
+  }
+
+  private shrink(live: number): void {
     isShrinking = true;
     this.rewrite(live)
       .catch(this.failed)

@@ -403,6 +403,14 @@ export class Rocks {
     }
   }
 
+  /**
+   * Frees the garbage of a small store in the background, for a caller that expects no more writes. Returns false if it
+   * has to be called again.
+   */
+  reclaimWhenQuiet(): boolean {
+    return this.db.reclaimWhenQuiet();
+  }
+
   /** Frees the space of `rows` purged or deleted rows in the background, unless it is only a little. */
   reclaimPurged(rows: number): void {
     this.db.reclaimPurged(rows);

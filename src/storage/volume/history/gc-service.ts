@@ -92,6 +92,8 @@ const WATCHED = { belowBytes: 4096 * MIB, ms: 500 };
 const RECLAIM_MS_MAX = 2000;
 /** The longest time for which such a pass waits for its compaction. */
 const RECLAIM_WAIT_MS = 20_000;
+/** A volume is quiet when it has had no more WAL than this for this many intervals between rounds. */
+const QUIET = { bytes: MIB, intervals: 3 };
 
 /**
  * Moves the horizon, before which no history is kept: the lowest of the retention point, the leases and the
@@ -129,6 +131,10 @@ export class GcService {
   private updatingTimes: Promise<void> | null = null;
   /** The start time and horizon of the latest pass. */
   private begun: { readonly atMs: number; readonly horizon: Lsn } = { atMs: -Infinity, horizon: INVALID_LSN };
+  /** When the applied LSN was last found to have moved by more than a quiet volume's does. */
+  private busy: { readonly atMs: number; readonly lsn: number } = { atMs: -Infinity, lsn: -Infinity };
+  /** The number of passes whose garbage has been dealt with. A volume may also be opened with some. */
+  private reclaimedPasses = -1;
   private diskMeasuredMs = -Infinity;
   /** The history that computes can start in, and the horizon that it was looked up for. */
   private kept: { readonly horizon: Lsn; readonly lsn: Lsn; readonly since: number } | null = null;
@@ -382,7 +388,18 @@ export class GcService {
       this.passing ??= this.watched('pass', () => this.pass()).finally(() => (this.passing = null));
     else if (pages.isDiskFull())
       this.passing ??= this.watched('pass', () => this.reclaim(0)).finally(() => (this.passing = null));
+    this.reclaimIfQuiet();
     await this.logRetention.drop();
+  }
+
+  /** Does nothing more until the next pass, so that the node can be idle. */
+  private reclaimIfQuiet(): void {
+    const { pages, now } = this.parts;
+    if (pages.appliedLsn - this.busy.lsn > QUIET.bytes) this.busy = { atMs: now(), lsn: pages.appliedLsn };
+    const { passes } = this.vacuum.counters;
+    const isQuiet = now() - this.busy.atMs >= QUIET.intervals * this.config.intervalMs;
+    if (!isQuiet || this.passing || passes === this.reclaimedPasses) return;
+    if (pages.parts.db.reclaimWhenQuiet()) this.reclaimedPasses = passes;
   }
 
   private endPointInTime(): void {
