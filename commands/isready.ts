@@ -4,7 +4,7 @@ import { clientFlags } from '../src/cli/flags/client-flags.js';
 import { defaultServer } from '../src/cluster/default-server.js';
 import { resolveConnection, type ServerAddress } from '../src/pgwire/client/options.js';
 import { ASLEEP, PING, PING_WORDS, ping, type PingResult } from '../src/pgwire/ping.js';
-import { timerMs } from '../src/base/timers.js';
+import { TIMEOUT_SECONDS_MAX } from '../src/base/timers.js';
 
 const { host, port, username } = clientFlags;
 
@@ -49,6 +49,7 @@ Exit status: 0 it accepts connections, or is asleep (and stays so), 1 it rejects
       description: 'seconds to wait for an answer; 0 is for ever',
       default: 3,
       min: 0,
+      max: TIMEOUT_SECONDS_MAX,
       helpValue: 'SECONDS',
     }),
   };
@@ -62,7 +63,7 @@ Exit status: 0 it accepts connections, or is asleep (and stays so), 1 it rejects
     let best: { server: ServerAddress; result: PingResult; answer: string } | undefined;
     for (const server of servers) {
       const at = { host: server.hostaddr ?? server.host, port: server.port, user, database };
-      let said = await ping(at, timerMs(flags.timeout * 1000));
+      let said = await ping(at, flags.timeout * 1000);
       const isOurs = server.host === ours?.host && server.port === ours.port;
       if (said === ASLEEP && isOurs && !(await canWake(flags.pgdata!))) said = PING.rejecting;
       const result = said === ASLEEP ? PING.accepting : said;

@@ -1,4 +1,5 @@
 import { Args, Flags } from '@oclif/core';
+import { TIMEOUT_SECONDS_MAX } from '../../src/base/timers.js';
 import { AuroraCommand } from '../../src/cli/command.js';
 
 export default class LabAgent extends AuroraCommand {
@@ -17,6 +18,7 @@ export default class LabAgent extends AuroraCommand {
     timeout: Flags.integer({
       description: 'seconds of silence that end the relay',
       min: 1,
+      max: TIMEOUT_SECONDS_MAX,
       default: 60,
       helpValue: 'S',
     }),

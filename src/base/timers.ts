@@ -4,6 +4,9 @@ import { setTimeout as sleep } from 'node:timers/promises';
 /** 23 days. The rest up to 2^31 leaves space for the margins that callers add. */
 export const TIMER_MS_MAX = 2_000_000_000;
 
+/** The longest timeout that a command accepts, which COMMANDS states. */
+export const TIMEOUT_SECONDS_MAX = 23 * 86_400;
+
 /** Caps a timeout or a polling interval at the limit of a timer. */
 export function timerMs(ms: number): number {
   return Math.min(ms, TIMER_MS_MAX);

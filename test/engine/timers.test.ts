@@ -16,10 +16,11 @@ describe('with very long times,', () => {
     assert.equal(await month, false);
   });
 
-  it('--timeout is shortened, and still checked', async () => {
+  it('--timeout is at most 23 days', async () => {
     const parsed = async (text: string): Promise<number> =>
       (await Parser.parse(['-t', text], { flags: timeoutFlag() })).flags.timeout;
-    assert.equal(await parsed('9999999'), TIMER_MS_MAX / 1000);
+    assert.ok((await parsed('1987200')) * 1000 <= TIMER_MS_MAX);
+    await assert.rejects(parsed('1987201'), /less than or equal to 1987200/);
     assert.equal(await parsed('7'), 7);
     await assert.rejects(parsed('0'), /greater than or equal to 1/);
     await assert.rejects(parsed('soon'), /Expected an integer/);

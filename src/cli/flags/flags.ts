@@ -3,7 +3,7 @@ import { Args, Flags, type Interfaces } from '@oclif/core';
 import { CACHE_BYTES_MIN, isCacheSize } from '../../compute/cache-size.js';
 import type { StopMode } from '../../postgres/process.js';
 import { requestedMajor } from '../../engine/majors.js';
-import { timerMs } from '../../base/timers.js';
+import { TIMEOUT_SECONDS_MAX } from '../../base/timers.js';
 
 /** The compute that a command is about. */
 export const computeNameArg = {
@@ -72,17 +72,15 @@ export const replicaFlags = {
   }),
 };
 
-const wholeSeconds = Flags.integer({ min: 1 });
-
-/** -t, in seconds. Scripts pass a huge number for "no limit", so the value is capped at the longest timer. */
+/** -t, in seconds. */
 export const timeoutFlag = (description = 'seconds to wait', seconds = 60) => ({
   timeout: Flags.integer({
     char: 't',
     description,
     default: seconds,
     helpValue: 'SECONDS',
-    parse: async (text, context) =>
-      timerMs((await wholeSeconds.parse(text, context, wholeSeconds))! * 1000) / 1000,
+    min: 1,
+    max: TIMEOUT_SECONDS_MAX,
   }),
 });
 
