@@ -51,7 +51,7 @@ export default class BranchCreate extends BranchCommand {
     database: Flags.string({
       char: 'd',
       description:
-        'database of its URL, in which the init SQL begins (default: postgres, or the one that main follows)',
+        "database of its URL, in which the init SQL begins (default: that of its parent's URL; for main, postgres or the one that it follows)",
       helpValue: 'DBNAME',
     }),
     password: Flags.boolean({

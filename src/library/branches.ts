@@ -3,11 +3,39 @@ import { randomBytes } from 'node:crypto';
 import type { Access } from '../cluster/branches/access.js';
 import type { Urls } from '../cluster/branches/url.js';
 import { DbError } from '../base/errors.js';
+import { isEmptiedNotice } from '../engine/copies/unlogged.js';
 import { MAIN } from '../storage/branch-row.js';
 import { removeOnFailure, type Whereabouts } from './leftovers.js';
 import type { LibraryBranches } from './operations.js';
 import { ACCESS_OPTIONS, BRANCH_OPTIONS, warnOfUnknown } from './options.js';
 import type { Branch, BranchOptions, Cluster } from './types.js';
+
+/** A test suite makes many branches of one parent, and is told once. */
+const warnedOf = new Set<string>();
+
+function warnOfEmptied(notice: readonly string[]): void {
+  for (const line of notice.filter(isEmptiedNotice)) {
+    if (!warnedOf.has(line))
+      process.emitWarning(line.replace(/^note: /, '').replace(' here:', ' in a branch:'), {
+        code: 'OPENAURORA_UNLOGGED',
+      });
+    warnedOf.add(line);
+  }
+}
+
+/** For each branch object, what finds its present name. That throws BRANCH_UNKNOWN. */
+const presentNames = new WeakMap<Branch, () => Promise<string>>();
+
+async function parentName(parent: Branch | string): Promise<string> {
+  // A test runner may have loaded the library twice, and the object be the other one's.
+  const name: unknown =
+    typeof parent === 'string' ? parent : ((await presentNames.get(parent)?.()) ?? parent.name);
+  if (typeof name === 'string') return name;
+  throw new DbError(
+    'USAGE_BRANCH_NAME',
+    'the option "parent" of createBranch() must be a branch or its name',
+  );
+}
 
 export class ClusterBranches implements Cluster {
   /** The branches that close() deletes, the oldest first. */
@@ -90,10 +118,12 @@ export class ClusterBranches implements Cluster {
 
   private async create({
     name: given,
+    parent,
     password = true,
     temporary,
     ...options
   }: BranchOptions): Promise<Branch> {
+    const ofParent = parent === undefined || parent === null ? {} : { parent: await parentName(parent) };
     const name = given ?? `branch-${randomBytes(8).toString('hex')}`;
     // A random name is ours in any case, so a request whose answer was lost can be repeated.
     const ifNotExists = given === undefined || options.ifNotExists;
@@ -104,27 +134,41 @@ export class ClusterBranches implements Cluster {
       isTemporary && of !== null ? removeOnFailure({ branch: name, label, of }) : undefined;
     // A given name may be that of someone else's branch. A random one stays listed after an error, which may leave it.
     const forgetName = given === undefined ? await watch() : undefined;
-    const made = await this.branches.create(name, { ...options, password, ifNotExists });
+    const made = await this.branches.create(name, { ...options, ...ofParent, password, ifNotExists });
     const { label } = made.branch;
     const isOurs = made.isNew || given === undefined;
     const forget = isOurs ? await watch(label) : undefined;
     forgetName?.();
-    const branch = this.handleOf(name, label, this.urlsOf(made, label), forget);
+    const branch = this.handleOf(name, label, this.urlsOf(made, label), made.notice, forget);
+    warnOfEmptied(made.notice);
     if (isOurs) this.created.add(branch);
     return branch;
   }
 
-  private handleOf(name: string, label: string, { url, jdbcUrl }: Urls, onDeleted?: () => void): Branch {
+  private handleOf(
+    name: string,
+    label: string,
+    { url, jdbcUrl }: Urls,
+    notice: readonly string[] = [],
+    onDeleted?: () => void,
+  ): Branch {
     // The URLs stay with a branch that is renamed, and its former name may have passed to another.
     const nameNow = async (): Promise<string | null> => (name === MAIN ? name : this.branches.nameOf(label));
+    const presentName = async (): Promise<string> => {
+      const now = await nameNow();
+      if (now === null) throw new DbError('BRANCH_UNKNOWN', `branch "${name}" has been deleted`);
+      return now;
+    };
     const branch: Branch = {
       name,
       url,
       jdbcUrl,
+      get notice() {
+        return notice;
+      },
       reset: async () => {
-        const now = await nameNow();
-        if (now === null) throw new DbError('BRANCH_UNKNOWN', `branch "${name}" has been deleted`);
-        await this.branches.reset(now);
+        ({ notice } = await this.branches.reset(await presentName()));
+        warnOfEmptied(notice);
       },
       delete: async () => {
         const now = await nameNow();
@@ -137,6 +181,7 @@ export class ClusterBranches implements Cluster {
       },
       [Symbol.asyncDispose]: () => branch.close(),
     };
+    presentNames.set(branch, presentName);
     return branch;
   }
 }

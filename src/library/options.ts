@@ -30,6 +30,7 @@ export const BRANCH_OPTIONS: Known<BranchOptions> = {
   expiresAt: true,
   temporary: true,
   suspendAfterMs: true,
+  settings: true,
   signal: true,
 };
 

@@ -35,13 +35,13 @@ export interface ApiOptions {
 export interface BranchOptions {
   /** Default: a random one. */
   readonly name?: string;
-  /** BRANCH, BRANCH@TIME or BRANCH@LSN. Default: main. */
-  readonly parent?: string;
+  /** A branch, or BRANCH, BRANCH@TIME or BRANCH@LSN. Default: main. */
+  readonly parent?: Branch | string;
   /** Use the branch of this name if there is one. */
   readonly ifNotExists?: boolean;
   /** The port of its server. Default: any that is free. */
   readonly port?: number;
-  /** The database of its URL. Default: postgres. */
+  /** The database of its URL. Default: that of its parent's URL, which for main is postgres. */
   readonly database?: string;
   /** The role of its URL. Default: the superuser; in a masked branch or for a restricted API key, the database's owner. */
   readonly role?: string;
@@ -60,6 +60,8 @@ export interface BranchOptions {
   readonly temporary?: boolean;
   /** The idle time after which its server sleeps. Default: never. */
   readonly suspendAfterMs?: number;
+  /** Settings for its PostgreSQL, as on its command line. Not available through the API. */
+  readonly settings?: Readonly<Record<string, string>>;
   readonly signal?: AbortSignal;
 }
 
@@ -76,6 +78,8 @@ export interface Branch extends Closable {
   /** For libpq, pg and postgres.js, and with a gateway for Neon's driver. It stays the same over a reset. */
   readonly url: string;
   readonly jdbcUrl: string;
+  /** Lines about what its creation or its last reset has left disabled or empty, such as unlogged tables. */
+  readonly notice: readonly string[];
   /** Replaces its data with the present state of its parent, and ends its sessions. */
   reset(): Promise<void>;
   /** Does nothing if it is gone already. */

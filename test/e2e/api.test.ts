@@ -288,10 +288,16 @@ describe('the HTTP API', function () {
        create operator public.= (leftarg = name, rightarg = name, function = trap);
        alter database postgres set search_path = public, pg_catalog`,
     );
+    await query(url, 'create unlogged table cart ()');
     await using remote = await connectCluster({ url: api, key: restricted });
+    await assert.rejects(remote.createBranch({ settings: { work_mem: '7MB' } }), { code: 'USAGE_BRANCH' });
     {
-      await using child = await remote.createBranch({ parent: NAME });
       await using existing = await remote.branch(NAME);
+      await using child = await remote.createBranch({ parent: existing });
+      assert.match(
+        child.notice.join(),
+        /unlogged tables and sequences are empty here: postgres\.public\.cart/,
+      );
       assert.equal(existing.url, url);
       assert.deepEqual(await query(child.url, 'select * from item'), [1]);
       assert.deepEqual(await remote.branchNames(), [child.name, NAME]);
@@ -401,6 +407,7 @@ describe('the HTTP API', function () {
     'restores main in place for a full key, and keeps a restricted one from the state that this keeps',
     async () => {
       await server.start();
+      await cluster.sql('create unlogged table job ()');
       const [row] = await cluster.sql('select pg_current_wal_flush_lsn() as lsn');
       await cluster.sql('drop table item');
       const body = {
@@ -408,7 +415,11 @@ describe('the HTTP API', function () {
         source_lsn: row!['lsn'],
         preserve_under_name: 'before',
       };
-      await ask(full, 'POST /branches/br-main-0-0/restore', 200, body);
+      const { aurora } = await ask<ChangeResponse>(full, 'POST /branches/br-main-0-0/restore', 200, body);
+      assert.match(
+        aurora.notice.join(),
+        /unlogged tables and sequences are empty here: postgres\.public\.job/,
+      );
       assert.deepEqual(await cluster.sql('select * from item'), [{ id: 1 }]);
       await assert.rejects(new RemoteBranches({ url: api, key: restricted }).delete('before'), {
         code: 'API_FORBIDDEN',

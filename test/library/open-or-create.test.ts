@@ -44,4 +44,13 @@ describe('openOrCreateCluster', function () {
     assert.equal(again.url, url);
     assert.match((await warned)[0].message, /unknown option "parnet" of createBranch/);
   });
+
+  it("takes a branch as the parent, whose database the child's URL keeps, and settings", async () => {
+    await value(cluster.url(), 'create database shop');
+    await using parent = await cluster.createBranch({ database: 'shop' });
+    await value(parent.url, 'create table item as select 7 as id');
+    await using child = await cluster.createBranch({ parent, settings: { work_mem: '7MB' } });
+    assert.equal(await value(child.url, "select id || current_setting('work_mem') from item"), '77MB');
+    await assert.rejects(cluster.createBranch({ parent: 5 } as never), { code: 'USAGE_BRANCH_NAME' });
+  });
 });

@@ -33,7 +33,7 @@ import type {
 } from '../schemas.js';
 import { ApiConnection, type ApiAddress } from './connection.js';
 
-type Restored = Pick<RestoredBranch, 'branch' | 'from' | 'keptAs'>;
+type Restored = Pick<RestoredBranch, 'branch' | 'from' | 'keptAs' | 'notice'>;
 
 /** What both a ClusterManager's `branches` and RemoteBranches can do. */
 export interface BranchService extends Pick<
@@ -68,6 +68,10 @@ export class RemoteBranches implements BranchService {
   /** A restricted key always gets a password for the branch, and never the superuser's. */
   async create(name: string, options: NewBranchOptions = {}): Promise<NewBranch> {
     const { parent = 'main', start = true, suspendAfterMs, signal, warn } = options;
+    if (Object.keys(options.settings ?? {}).length > 0)
+      throw new DbError('USAGE_BRANCH', "settings for a branch's server cannot be given through the API", {
+        hint: 'Use ALTER SYSTEM or ALTER DATABASE in the branch.',
+      });
     const { branch, lsn, timestamp } = sourceIn(await this.all(options), parent);
     const seconds = suspendAfterMs === undefined ? -1 : Math.ceil(suspendAfterMs / 1000);
     const body: CreateRequest = {
@@ -161,7 +165,12 @@ export class RemoteBranches implements BranchService {
       warn,
     });
     for (const line of aurora.notice) progress?.(line);
-    return { branch: aurora.branch, from: from.branch.name, keptAs: aurora.kept_as ?? null };
+    return {
+      branch: aurora.branch,
+      from: from.branch.name,
+      keptAs: aurora.kept_as ?? null,
+      notice: aurora.notice,
+    };
   }
 
   rename(name: string, newName: string): Promise<void> {

@@ -79,7 +79,8 @@ async function restoreMain(
     if (await project.named(preserveAs))
       throw new DbError('BRANCH_EXISTS', `branch "${preserveAs}" already exists`);
   }
-  const { keptAs } = await project.cluster.restore(to, options);
+  const { keptAs, notice = [] } = await project.cluster.restore(to, options);
+  for (const line of notice) options.progress(line);
   if (preserveAs !== undefined) await project.cluster.branches.rename(keptAs, preserveAs);
   return { keptAs: preserveAs ?? keptAs };
 }

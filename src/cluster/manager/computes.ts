@@ -26,7 +26,7 @@ export type AsOfOptions = OptionsOf<
 >;
 
 export interface StartedAsOf extends StartedPointInTime {
-  /** For a scratch compute, lines about the subscriptions and jobs that are disabled in it. */
+  /** Lines about what it lacks, such as the rows of unlogged tables. */
   readonly notice: readonly string[];
 }
 
@@ -79,14 +79,14 @@ export class Computes {
     const { endingNewDaemons } = await import('../daemons/undo-start.js');
     const { startNamedPointInTime } = await import('../point-in-time/start.js');
     const started = await endingNewDaemons(request, (hooks) => startNamedPointInTime({ ...request, hooks }));
-    if (!options.scratch) return { ...started, notice: [] };
     const { parseLsn } = await import('../../engine/lsn.js');
     const { copyNotice } = await import('../branches/copy-notice.js');
     const { contentsNotice } = await import('../../engine/copies/inherited.js');
-    return {
-      ...started,
-      notice: await copyNotice(request.root, parseLsn(started.past.lsn!), contentsNotice),
-    };
+    const { unreadableNotice } = await import('../../engine/copies/unlogged.js');
+    const linesOf: typeof contentsNotice = options.scratch
+      ? contentsNotice
+      : async (copy) => unreadableNotice((await copy.emptied?.()) ?? []);
+    return { ...started, notice: await copyNotice(request.root, parseLsn(started.past.lsn!), linesOf) };
   }
 
   /** Stopping the primary causes no failover. Throws CLUSTER_NOT_RUNNING, CLUSTER_TIMEOUT. */

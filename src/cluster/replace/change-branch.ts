@@ -39,12 +39,12 @@ export interface BranchChange {
   readonly onDirectory: OnDirectory | undefined;
 }
 
-/** Returns the branch's new entry, and whether its server ran. The caller holds the locks for changes and for resets. */
+/** Returns the branch's new entry, whether its server ran, and the lines that it has reported. The caller holds the locks for changes and for resets. */
 export function changeBranch(
   context: Context,
   journal: Journal,
   change: BranchChange,
-): Promise<{ entry: Branch; ran: boolean }> {
+): Promise<{ entry: Branch; ran: boolean; notice: readonly string[] }> {
   const running = runningDaemons(branchDirectory(context.layout, change.old.volumeId));
   return withSpares(change.made.root, running, () => takePlace(context, journal, change));
 }
@@ -53,7 +53,7 @@ async function takePlace(
   context: Context,
   journal: Journal,
   { old, made, aside, keepsPreviousState, isOwnHistory, onDirectory }: BranchChange,
-): Promise<{ entry: Branch; ran: boolean }> {
+): Promise<{ entry: Branch; ran: boolean; notice: readonly string[] }> {
   const { root: home, progress } = context;
   const oldRoot = branchDirectory(context.layout, old.volumeId);
   const { notice } = await takeOver(context, { next: made.branch, replacedId: old.volumeId });
@@ -109,7 +109,7 @@ async function takePlace(
   for (const line of notice) progress(line);
   const ran = journal.entry.running.length > 0;
   await completeBranchChange(context, journal, onDirectory);
-  return { entry: { ...made.branch, ...takenOver }, ran };
+  return { entry: { ...made.branch, ...takenOver }, ran, notice };
 }
 
 /** The steps after the names are exchanged, which may be repeated. The caller holds the same locks. */

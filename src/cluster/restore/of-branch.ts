@@ -63,6 +63,8 @@ export interface RestoredBranch {
   readonly root: string;
   /** Its server ran before, and so runs again. */
   readonly ran: boolean;
+  /** Those of its progress lines that say what is disabled or empty now. */
+  readonly notice: readonly string[];
 }
 
 /** What a restore is going to do, by the registry as it is now. */
@@ -252,9 +254,9 @@ async function exchange(
     plan.keepsPreviousState ||
     BranchRegistry.use(home, (registry) => registry.sharing(old.volumeId).length > 0);
   const change = { old, made, aside, keepsPreviousState, isOwnHistory, onDirectory: options.onDirectory };
-  const { entry, ran } = await changeBranch(context, journal, change);
+  const { entry, ran, notice } = await changeBranch(context, journal, change);
   const branch = BranchRegistry.use(home, ({ volumes }) => shownBranch(volumes, entry));
-  return { branch, from: from.name, keptAs: keepsPreviousState ? aside : null, root: made.root, ran };
+  return { branch, from: from.name, keptAs: keepsPreviousState ? aside : null, root: made.root, ran, notice };
 }
 
 /** Throws BRANCH_UNKNOWN, BRANCH_NO_PARENT. */

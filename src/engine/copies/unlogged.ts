@@ -6,6 +6,7 @@ import type { RelationFork } from '../pages/types.js';
 import { ForkNumber, type RelFileLocator } from '../wal/types.js';
 import { currentRows, mappedCatalog, nameAt, rowsOf, type CatalogSource } from './catalog.js';
 
+const EMPTIED = 'note: as in PostgreSQL, unlogged tables and sequences are empty';
 const PG_CLASS = 1259;
 const PG_DATABASE = 1262;
 const PG_NAMESPACE = 2615;
@@ -54,13 +55,26 @@ export function emptiedNames(
 
 /** The line about the relations that `where` has without their contents; none without any. */
 export function emptiedNotice(names: readonly string[], where: string): string[] {
+  return naming(`${EMPTIED} ${where}`, names);
+}
+
+export function isEmptiedNotice(line: string): boolean {
+  return line.startsWith(EMPTIED);
+}
+
+/** The same for a read-only compute. */
+export function unreadableNotice(names: readonly string[]): string[] {
+  return naming('note: as on a standby, unlogged tables and sequences cannot be read here', names);
+}
+
+function naming(text: string, names: readonly string[]): string[] {
   if (names.length === 0) return [];
   const more = names.length > NAMES_MAX ? `, and ${names.length - NAMES_MAX} more` : '';
   const shown = names
     .slice(0, NAMES_MAX)
     .map((name) => printable(name))
     .join(', ');
-  return [`note: as in PostgreSQL, unlogged tables and sequences are empty ${where}: ${shown}${more}`];
+  return [`${text}: ${shown}${more}`];
 }
 
 export function quoted(name: string): string {

@@ -64,7 +64,7 @@ export interface NewBranchRequest
    * parent, password, init SQL and destinations that are asked for; the other options are not compared.
    */
   readonly ifNotExists?: boolean;
-  /** The database of its URL, in which its init SQL begins. Default: postgres. */
+  /** The database of its URL, in which its init SQL begins. Default: its parent's, or postgres. */
   readonly database?: string;
   /** A password of its own, or true for a random one. All passwords that it would inherit are removed. */
   readonly password?: boolean | string;
@@ -86,7 +86,7 @@ export interface NewBranch extends Omit<CreatedBranch, 'branch' | 'sourceNotice'
   readonly branch: ShownBranch;
   /** False: it existed already, and `ifNotExists` was given. */
   readonly isNew: boolean;
-  /** Lines about the age of its data, and the subscriptions and jobs that are disabled in it. */
+  /** Lines about the age of its data, and what is disabled or empty in it. */
   readonly notice: readonly string[];
 }
 
@@ -95,22 +95,26 @@ export async function newBranch(request: NewBranchRequest): Promise<NewBranch> {
   const home = homeOf(request.root);
   const wanted: WantedBranch = {
     ...request,
-    database: request.database ?? (await readLogicalSource(clusterLayout(home).follow))?.database,
     from: await parseBranchAt(home, request.parent ?? MAIN),
     start: request.start ?? true,
   };
+  const followed = (await readLogicalSource(clusterLayout(home).follow))?.database;
+  const inherited = BranchRegistry.use(home, (registry) => registry.find(wanted.from.name)?.database);
+  // An existing branch keeps the database that it was given.
+  const fresh = { ...wanted, database: request.database ?? inherited ?? followed };
+  const existing = { ...wanted, database: request.database ?? followed };
   if (wanted.initSql !== undefined) await assertInitSql(wanted.initSql);
-  const lasting = lastingOf(home, wanted);
+  const lasting = lastingOf(home, fresh);
   for (let attempt = 1; ; attempt++) {
     try {
-      return await createAndStart(home, wanted, lasting);
+      return await createAndStart(home, fresh, lasting);
     } catch (err) {
       // A job for Git's branch "main" must not be given the cluster's real data.
       const mayExist = wanted.ifNotExists && wanted.name !== MAIN && attempt < ATTEMPTS;
       if (!mayExist || !isDbError(err, 'BRANCH_EXISTS')) throw err;
     }
     const branch = await finishedBranch(home, wanted);
-    if (branch) return useExisting(home, branch, wanted, lasting);
+    if (branch) return useExisting(home, branch, existing, lasting);
   }
 }
 
