@@ -7,7 +7,7 @@ import { errorMessage } from '../src/base/errors.js';
 import { groupsIn } from '../src/engine/placement/group-mask.js';
 import { inspectPlacement } from '../src/inspect/placement/inspect.js';
 import type { PlacedNode } from '../src/inspect/placement/report.js';
-import { signalTo } from '../src/base/daemon/pid-file.js';
+import { processOf, signalTo } from '../src/base/daemon/signals.js';
 import type { NodeStatus } from '../src/net/node-status.js';
 import { PAGES_DIRECTORY } from '../src/storage/directories.js';
 import { DirectoryUse } from '../src/storage/volume/disk.js';
@@ -145,7 +145,7 @@ export async function loseNode(cluster: BuildCluster, rows: ScaleTable): Promise
   const usedBefore = processorSeconds(before);
   const over = new AbortController();
   const querying = query(cluster, rows, over.signal);
-  signalTo(all.find(({ id }) => id === dead)!.pid, 'SIGKILL');
+  signalTo(processOf(all.find(({ id }) => id === dead)!.pid), 'SIGKILL');
   // The last poll before the copying began, so that the rate is never overstated.
   let begunMs = performance.now();
   const isRestored = (statuses: NodeStatus[]): boolean => {

@@ -3,7 +3,8 @@ import { promises as fs, readdirSync, readFileSync, readlinkSync, rmdirSync, rmS
 import os from 'node:os';
 import path from 'node:path';
 import { readIfThere, unlessAbsent, unlessAbsentNow } from '../../src/base/absent-files.js';
-import { isAlive, signalTo } from '../../src/base/daemon/pid-file.js';
+import { isAlive } from '../../src/base/daemon/pid-file.js';
+import { processOf, signalTo, type KnownProcess } from '../../src/base/daemon/signals.js';
 import { pollUntil } from '../../src/base/time/waiting.js';
 import { defaultPoolDirectory, poolsIn } from '../../src/storage/pool-files.js';
 import { hostError } from './calls.js';
@@ -46,16 +47,17 @@ export async function makeTemporaryDirectory(run: string): Promise<string> {
   return shortcutOf(run);
 }
 
-function processesOf(run: string): { pid: number; isPostgres: boolean }[] {
+function processesOf(run: string): (KnownProcess & { isPostgres: boolean })[] {
   const pids = readdirSync('/proc').filter((name) => /^\d+$/.test(name));
   return pids.map(Number).flatMap((pid) => {
-    const found = (): { pid: number; isPostgres: boolean }[] => {
+    const found = (): ReturnType<typeof processesOf> => {
       const isPostgres = readFileSync(`/proc/${pid}/comm`, 'utf8') === 'postgres\n';
       // PostgreSQL writes its process titles over its environment, but works in its data directory.
+      const known = processOf(pid);
       const isOurs =
         readFileSync(`/proc/${pid}/environ`, 'utf8').split('\0').includes(`${RUN_VARIABLE}=${run}`) ||
         (isPostgres && readlinkSync(`/proc/${pid}/cwd`).startsWith(`${run}/`));
-      return isOurs ? [{ pid, isPostgres }] : [];
+      return known && isOurs ? [{ ...known, isPostgres }] : [];
     };
     // It may have ended, or be another user's.
     return unlessAbsentNow(found, [], 'ESRCH', 'EACCES', 'EPERM');
@@ -66,8 +68,8 @@ function processesOf(run: string): { pid: number; isPostgres: boolean }[] {
 export async function endRun(run: string): Promise<void> {
   const areGone = (ofPostgres: NodeJS.Signals) => (): boolean => {
     const left = processesOf(run);
-    for (const { pid, isPostgres } of left)
-      for (const signal of [isPostgres ? ofPostgres : 'SIGKILL', 'SIGCONT'] as const) signalTo(pid, signal);
+    for (const { isPostgres, ...known } of left)
+      for (const signal of [isPostgres ? ofPostgres : 'SIGKILL', 'SIGCONT'] as const) signalTo(known, signal);
     return left.length === 0;
   };
   // Only a postmaster that shuts down frees its shared memory.

@@ -12,7 +12,8 @@ import type { ClusterReport, ComputeReport } from '../../src/cluster/status/stat
 import { findPostgres } from '../../src/postgres/install.js';
 import { DbError } from '../../src/base/errors.js';
 import type { DaemonSettings, Settings } from '../../src/experiment/index.js';
-import { gone, signalTo } from '../../src/base/daemon/pid-file.js';
+import { gone } from '../../src/base/daemon/pid-file.js';
+import { processOf, signalTo } from '../../src/base/daemon/signals.js';
 import { processorMs, useOf } from './processor-time.js';
 import { Sessions, sql } from './sessions.js';
 import { until, untilIdle } from './waiting.js';
@@ -268,17 +269,17 @@ export class BuildCluster {
   ): Promise<number> {
     await this.sessions.end();
     const { pid, postgresPid } = await this.reportOf(this.primary);
-    const pids = [pid!, postgresPid!];
+    const processes = [pid, postgresPid].flatMap((one) => processOf(one) ?? []);
     await before?.();
     const begun = performance.now();
-    for (const one of pids) signalTo(one, 'SIGKILL');
+    for (const one of processes) signalTo(one, 'SIGKILL');
     [this.primary, this.replica] = [this.replica!, this.primary];
     await this.untilCommit(statement, 'the replica did not take over');
     const ms = performance.now() - begun;
     await after?.();
-    for (const one of pids)
+    for (const one of processes)
       if (!(await gone(one, TIMEOUT_MS)))
-        throw new DbError('LAB_NODE', `process ${one} of the primary does not end`);
+        throw new DbError('LAB_NODE', `process ${one.pid} of the primary does not end`);
     await this.removeReplica();
     return ms;
   }
@@ -295,7 +296,7 @@ export class BuildCluster {
     let hasEnded = false;
     session.once('end', () => (hasEnded = true));
     const begun = performance.now();
-    signalTo(rows[0]!.pid, 'SIGKILL');
+    signalTo(processOf(rows[0]!.pid), 'SIGKILL');
     // Until the postmaster has noticed, a commit still succeeds.
     await until(() => hasEnded, {
       failure: 'PostgreSQL has not crashed',

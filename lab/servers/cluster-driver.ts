@@ -8,7 +8,13 @@ import { Cluster } from '../../src/cluster/records/cluster.js';
 import { clusterLayout, type ClusterLayout } from '../../src/cluster/directory/layout.js';
 import type { Manifest, StorageNodeInfo } from '../../src/cluster/records/manifest.js';
 import { pointInTimeComputes } from '../../src/cluster/records/point-in-time-records.js';
-import { computePid, storageDaemonName, storagePid } from '../../src/cluster/directory/running.js';
+import {
+  computeDaemonName,
+  computePid,
+  runningProcess,
+  storageDaemonName,
+  storagePid,
+} from '../../src/cluster/directory/running.js';
 import { ClusterManager } from '../../src/cluster/manager/manager.js';
 import type { ClusterReport } from '../../src/cluster/status/status.js';
 import { dataDirs } from '../../src/compute/dirs.js';
@@ -18,7 +24,8 @@ import type { StopMode } from '../../src/postgres/process.js';
 import { unlessAbsent } from '../../src/base/absent-files.js';
 import { DbError, errorMessage } from '../../src/base/errors.js';
 import type { Settings } from '../../src/experiment/index.js';
-import { gone, signalTo } from '../../src/base/daemon/pid-file.js';
+import { gone } from '../../src/base/daemon/pid-file.js';
+import { signalTo, type KnownProcess } from '../../src/base/daemon/signals.js';
 import { removePoolOf } from '../../src/storage/pool-files.js';
 import { Sessions } from './sessions.js';
 
@@ -27,7 +34,9 @@ export const PRIMARY = 'primary';
 /** How long a process may take to end by itself. */
 const ENDING_MS = 10_000;
 
-const postmasterIn = (computeDir: string): number | null =>
+const daemonOf = ({ run }: ClusterLayout, compute: string): KnownProcess | null =>
+  runningProcess(run, computeDaemonName(compute));
+const postmasterIn = (computeDir: string): KnownProcess | null =>
   postmasterOf(path.join(computeDir, 'pgdata', 'postmaster.pid'));
 
 /** Only its data directory leads to the shared memory of a killed postmaster, so call this before removing that. */
@@ -103,12 +112,14 @@ export abstract class ClusterDriver {
   }
 
   postgresPid(computeDir = this.computeDir): number | null {
-    return postmasterIn(computeDir);
+    return postmasterIn(computeDir)?.pid ?? null;
   }
 
   /** Kills the primary's daemon and postmaster, and returns when both are gone. */
   async killCompute(): Promise<void> {
-    await Promise.all([this.computePid(), this.postgresPid()].map((pid) => this.end(pid, 'SIGKILL')));
+    await Promise.all(
+      [daemonOf(this.layout, PRIMARY), postmasterIn(this.computeDir)].map((one) => this.end(one, 'SIGKILL')),
+    );
     this.sessions.forget();
   }
 
@@ -117,8 +128,8 @@ export abstract class ClusterDriver {
    * would leave it to chance whether the next start can be warm.
    */
   async crashCompute(name: string, dir: string): Promise<void> {
-    await this.end(this.computePid(name), 'SIGKILL');
-    await this.end(this.postgresPid(dir), 'SIGQUIT');
+    await this.end(daemonOf(this.layout, name), 'SIGKILL');
+    await this.end(postmasterIn(dir), 'SIGQUIT');
   }
 
   /** Removes all files of the primary, which must not run. */
@@ -158,7 +169,7 @@ export abstract class ClusterDriver {
       if (!existsSync(layout.manifest)) continue; // its creation has not finished
       const computes = Cluster.use(layout.root, ({ manifest }) => manifest.computes);
       for (const { name, dir } of [...computes, ...pointInTimeComputes(layout)]) {
-        await this.end(computePid(layout, name), 'SIGKILL');
+        await this.end(daemonOf(layout, name), 'SIGKILL');
         // Only a postmaster that shuts down frees its shared memory.
         await this.end(postmasterIn(dir), 'SIGQUIT');
         await freeMemoryOfKilled(layout, dir);
@@ -170,12 +181,13 @@ export abstract class ClusterDriver {
   }
 
   /** Sends the signal, and SIGKILL if that does not end the process. */
-  private async end(pid: number | null, signal: NodeJS.Signals): Promise<void> {
-    if (pid === null) return;
-    signalTo(pid, signal);
-    signalTo(pid, 'SIGCONT');
-    if (await gone(pid, ENDING_MS)) return;
-    signalTo(pid, 'SIGKILL');
-    if (!(await gone(pid, this.timeoutMs))) throw new DbError('LAB_NODE', `process ${pid} does not end`);
+  private async end(known: KnownProcess | null, signal: NodeJS.Signals): Promise<void> {
+    if (known === null) return;
+    signalTo(known, signal);
+    signalTo(known, 'SIGCONT');
+    if (await gone(known, ENDING_MS)) return;
+    signalTo(known, 'SIGKILL');
+    if (!(await gone(known, this.timeoutMs)))
+      throw new DbError('LAB_NODE', `process ${known.pid} does not end`);
   }
 }

@@ -5,11 +5,12 @@ import path from 'node:path';
 import { stopCluster } from '../../src/cluster/daemons/stop.js';
 import { Cluster } from '../../src/cluster/records/cluster.js';
 import { clusterLayout } from '../../src/cluster/directory/layout.js';
-import { storagePid } from '../../src/cluster/directory/running.js';
+import { runningProcess, storageDaemonName } from '../../src/cluster/directory/running.js';
 import { postmasterOf } from '../../src/postgres/former.js';
 import { readIfThere } from '../../src/base/absent-files.js';
 import { errorMessage, isDbError } from '../../src/base/errors.js';
-import { gone, isAlive, signalTo } from '../../src/base/daemon/pid-file.js';
+import { gone, isAlive } from '../../src/base/daemon/pid-file.js';
+import { signalTo } from '../../src/base/daemon/signals.js';
 import { OWNER, PREFIX } from './bench.js';
 
 const TIMEOUT_MS = 30_000;
@@ -38,10 +39,10 @@ export async function removeLeftovers(say: (text: string) => void, within = os.t
 /** Continues the nodes that a killed run left stopped: a stopped process handles no other signal. */
 function continueNodes(root: string): void {
   if (!existsSync(clusterLayout(root).manifest)) return;
-  const pids = Cluster.use(root, ({ layout, manifest }) =>
-    manifest.storageNodes.flatMap(({ id }) => storagePid(layout, id) ?? []),
+  const nodes = Cluster.use(root, ({ layout, manifest }) =>
+    manifest.storageNodes.flatMap(({ id }) => runningProcess(layout.run, storageDaemonName(id)) ?? []),
   );
-  for (const pid of pids) signalTo(pid, 'SIGCONT');
+  for (const node of nodes) signalTo(node, 'SIGCONT');
 }
 
 async function end(root: string): Promise<void> {
@@ -52,9 +53,11 @@ async function end(root: string): Promise<void> {
     if (!isDbError(err, 'CLUSTER_MISSING') && !isDbError(err, 'CLUSTER_NOT_RUNNING')) throw err;
   });
   for (const entry of await fs.readdir(root, { withFileTypes: true })) {
-    const pid = entry.isDirectory() ? postmasterOf(path.join(root, entry.name, 'postmaster.pid')) : null;
-    if (pid === null) continue;
-    process.kill(pid, 'SIGQUIT');
-    if (!(await gone(pid, TIMEOUT_MS))) throw new Error(`postgres ${pid} does not end`);
+    const postmaster = entry.isDirectory()
+      ? postmasterOf(path.join(root, entry.name, 'postmaster.pid'))
+      : null;
+    if (postmaster === null) continue;
+    signalTo(postmaster, 'SIGQUIT');
+    if (!(await gone(postmaster, TIMEOUT_MS))) throw new Error(`postgres ${postmaster.pid} does not end`);
   }
 }

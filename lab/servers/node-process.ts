@@ -1,10 +1,10 @@
 /** The process of a storage node, and stalls: nodes stop now and then, as if the system or a neighbour held them up. */
 import { setTimeout as sleep } from 'node:timers/promises';
 import { endDaemon } from '../../src/cluster/daemons/daemon-process.js';
-import { storageDaemonName, storagePid } from '../../src/cluster/directory/running.js';
+import { storageDaemonName, runningProcess, storagePid } from '../../src/cluster/directory/running.js';
 import { DbError } from '../../src/base/errors.js';
 import type { DaemonSettings, Stalls } from '../../src/experiment/index.js';
-import { signalTo } from '../../src/base/daemon/pid-file.js';
+import { signalTo } from '../../src/base/daemon/signals.js';
 import { runningSettings, withDaemonSettings } from './daemon-settings.js';
 import { processorMs } from './processor-time.js';
 
@@ -51,8 +51,7 @@ export class NodeProcess {
   }
 
   private signal(name: NodeJS.Signals): void {
-    const pid = storagePid({ run: this.run }, this.id);
-    if (pid !== null) signalTo(pid, name);
+    signalTo(runningProcess(this.run, storageDaemonName(this.id)), name);
   }
 }
 

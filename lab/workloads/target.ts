@@ -6,7 +6,7 @@ import path from 'node:path';
 import pg from 'pg';
 import { DbError } from '../../src/base/errors.js';
 import { serverEnvironment } from '../../src/base/daemon/environment.js';
-import { signalTo } from '../../src/base/daemon/pid-file.js';
+import { processOf, signalGroup } from '../../src/base/daemon/signals.js';
 import { orAfter, unlessAborted } from '../../src/base/time/waiting.js';
 
 export interface Target {
@@ -112,9 +112,8 @@ export async function runProgram(
   // A process group of its own: `signal` ends it, and not a ^C that the caller does not know of.
   const child = spawn(file, args, { detached: true, env });
   // The whole group, since a script of pgbench's can start programs.
-  const kill = (): void => {
-    if (child.exitCode === null && child.signalCode === null) signalTo(-child.pid!, 'SIGKILL');
-  };
+  const leader = processOf(child.pid);
+  const kill = (): void => signalGroup(leader, 'SIGKILL');
   const ended = new Promise<number | string>((resolve, reject) => {
     child.once('error', reject);
     child.once('close', (code, name) => resolve(code ?? name!));

@@ -9,8 +9,8 @@ import { setTimeout as sleep } from 'node:timers/promises';
 import { promisify } from 'node:util';
 import type { Logger } from 'pino';
 import { readIfThere, removeFile } from '../base/absent-files.js';
+import { processOf, signalTo, stillRuns, type KnownProcess } from '../base/daemon/signals.js';
 import { DbError, errorMessage } from '../base/errors.js';
-import { isAlive, signalTo } from '../base/daemon/pid-file.js';
 import { pollUntil, retrying } from '../base/time/waiting.js';
 import { titleOf } from './children.js';
 import { serverCommand, type PgInstall } from './install.js';
@@ -47,10 +47,14 @@ export async function evictFormerPostgres(
  * some seconds, so that whoever waits for the daemon finds the port free.
  */
 export function endPostgresNow(pid: number | null): void {
-  if (pid === null) return;
-  signalTo(pid, 'SIGQUIT');
+  const postmaster = processOf(pid);
+  if (postmaster === null) return;
+  signalTo(postmaster, 'SIGQUIT');
   const neverSet = new Int32Array(new SharedArrayBuffer(Int32Array.BYTES_PER_ELEMENT));
-  for (const deadline = performance.now() + SESSIONS_MS; isAlive(pid) && performance.now() < deadline;)
+  for (
+    const deadline = performance.now() + SESSIONS_MS;
+    stillRuns(postmaster) && performance.now() < deadline;
+  )
     Atomics.wait(neverSet, 0, 0, ASK_MS);
 }
 
@@ -102,15 +106,16 @@ export async function helpersHaveEnded(dataDir: string): Promise<boolean> {
 }
 
 async function evict(lockFile: string, log: Pick<Logger, 'info'>): Promise<void> {
-  const pid = postmasterOf(lockFile);
-  if (pid === null) return;
+  const postmaster = postmasterOf(lockFile);
+  if (postmaster === null) return;
+  const { pid } = postmaster;
   log.info({ pid }, 'waiting for the former PostgreSQL to end');
-  signalTo(pid, 'SIGQUIT');
+  signalTo(postmaster, 'SIGQUIT');
   // It is not our child: there is no event to wait for.
   const hasEnded = (): Promise<boolean> =>
-    pollUntil(() => postmasterOf(lockFile) !== pid, TIMEOUT_MS, ASK_MS);
+    pollUntil(() => postmasterOf(lockFile)?.pid !== pid, TIMEOUT_MS, ASK_MS);
   if (await hasEnded()) return;
-  signalTo(pid, 'SIGKILL');
+  signalTo(postmaster, 'SIGKILL');
   if (await hasEnded()) return;
   throw new DbError(
     'COMPUTE_OLD_POSTGRES',
@@ -119,17 +124,15 @@ async function evict(lockFile: string, log: Pick<Logger, 'info'>): Promise<void>
 }
 
 /**
- * Pid of the postmaster that a lock file names (line 1 its pid, line 2 its data directory), null if it does
+ * The postmaster that a lock file names (line 1 its pid, line 2 its data directory), null if it does
  * not run any more.
  */
-export function postmasterOf(lockFile: string): number | null {
+export function postmasterOf(lockFile: string): KnownProcess | null {
   const [first, dataDir] = (readIfThere(lockFile) ?? '').split('\n');
   const pid = Number(first);
   if (!Number.isInteger(pid) || pid <= 1 || !dataDir) return null;
   // The pid may have been given to another program since: only
   // a postgres on that directory counts, and only a living one.
-  const state = readIfThere(`/proc/${pid}/stat`);
-  const commandLine = readIfThere(`/proc/${pid}/cmdline`);
-  if (state === null || commandLine === null || /^\d+ \(.*\) [ZX]/.test(state)) return null;
-  return commandLine.includes(dataDir) ? pid : null;
+  const known = processOf(pid);
+  return readIfThere(`/proc/${pid}/cmdline`)?.includes(dataDir) ? known : null;
 }

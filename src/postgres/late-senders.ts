@@ -4,7 +4,7 @@
  * continues at the next primary.
  */
 import { setTimeout as sleep } from 'node:timers/promises';
-import { signalTo } from '../base/daemon/pid-file.js';
+import { processOf, signalTo, type KnownProcess } from '../base/daemon/signals.js';
 import { childrenOf, titleOf } from './children.js';
 
 /** How long a shutdown waits for replication clients, before its checkpoint and again after it. */
@@ -27,16 +27,17 @@ export async function endLateSenders(
   const exited = postmaster.exited.then(() => false);
   let sinceMs = performance.now();
   while (await Promise.race([exited, sleep(POLL_MS, true)])) {
-    const senders: number[] = [];
+    const senders: KnownProcess[] = [];
     for (const pid of await childrenOf(postmaster.pid)) {
+      const known = processOf(pid);
       const title = await titleOf(pid);
-      if (WAL_SENDER.test(title)) senders.push(pid);
+      if (known && WAL_SENDER.test(title)) senders.push(known);
       if (!OTHER_WORK.test(title)) continue;
       sinceMs = performance.now();
       break;
     }
     if (performance.now() - sinceMs < GRACE_MS) continue;
     // As pg_terminate_backend().
-    for (const pid of senders) if (pid !== spared()) signalTo(pid, 'SIGTERM');
+    for (const sender of senders) if (sender.pid !== spared()) signalTo(sender, 'SIGTERM');
   }
 }

@@ -5,7 +5,8 @@ import { addReplica, startComputeNamed, stopComputeNamed } from '../../src/clust
 import { promote } from '../../src/cluster/computes/promote.js';
 import { suspendCompute } from '../../src/cluster/computes/sleep.js';
 import { stopCluster } from '../../src/cluster/daemons/stop.js';
-import { gone, signalTo } from '../../src/base/daemon/pid-file.js';
+import { gone } from '../../src/base/daemon/pid-file.js';
+import { processOf, signalTo } from '../../src/base/daemon/signals.js';
 import { eventually } from '../helpers/cluster.js';
 import { Computes } from '../helpers/computes.js';
 import { ALL_ROWS } from './trial.js';
@@ -131,7 +132,7 @@ export class Pair {
   /** Kills the activator too, if there is one: it would start another daemon. */
   private async kill(name: string): Promise<void> {
     const pids = [this.computes.pid(name)!, ...(await this.computes.pids(name))];
-    for (const pid of pids) signalTo(pid, 'SIGKILL');
+    for (const pid of pids) signalTo(processOf(pid), 'SIGKILL');
     for (const pid of pids) if (!(await gone(pid, SLOW_MS))) throw new Error(`process ${pid} does not end`);
   }
 

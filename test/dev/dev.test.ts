@@ -3,7 +3,7 @@ import assert from 'node:assert/strict';
 import { existsSync } from 'node:fs';
 import path from 'node:path';
 import type { DevBranch, DevProject } from '../../src/dev/upkeep.js';
-import { signalTo } from '../../src/base/daemon/pid-file.js';
+import { processOf, signalTo } from '../../src/base/daemon/signals.js';
 import { eventually } from '../helpers/cluster.js';
 import type { UserCluster } from '../mishaps/user-cluster.js';
 import { COMMIT, developer, sql } from './shell.js';
@@ -126,7 +126,7 @@ describe('aurora dev', function () {
     const url = await must('shop', 'git switch -q vat && aurora dev');
     await eventually('all processes end', async () => {
       const left = await user.processes();
-      for (const line of left) signalTo(Number.parseInt(line, 10), 'SIGKILL');
+      for (const line of left) signalTo(processOf(Number.parseInt(line, 10)), 'SIGKILL');
       return left.length === 0;
     });
     await must('shop', 'git clean -qxfd && mv ../shop ../store');

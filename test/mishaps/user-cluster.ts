@@ -7,7 +7,7 @@ import pg from 'pg';
 import { freePort } from '../../src/cluster/ports.js';
 import type { ClusterReport } from '../../src/cluster/status/status.js';
 import { readIfThere } from '../../src/base/absent-files.js';
-import { signalTo } from '../../src/base/daemon/pid-file.js';
+import { processOf, signalTo } from '../../src/base/daemon/signals.js';
 import { processesWith, PROGRAM, type CliResult } from '../commands/cli.js';
 import { eventually } from '../helpers/cluster.js';
 import type { Shell } from '../install/transcript.js';
@@ -156,7 +156,7 @@ export class UserCluster {
     // A test that has failed may have left processes, which this one's commands have started.
     await eventually('the last processes end', async () => {
       const left = await this.processes();
-      for (const line of left) signalTo(Number.parseInt(line, 10), 'SIGKILL');
+      for (const line of left) signalTo(processOf(Number.parseInt(line, 10)), 'SIGKILL');
       return left.length === 0;
     });
     await fs.rm(this.temporary.dir, { recursive: true, force: true, maxRetries: 5 });

@@ -10,7 +10,8 @@ import { startComputeNamed } from '../../src/cluster/computes/computes.js';
 import { computeStatus, controlRequest } from '../../src/cluster/daemons/control-client.js';
 import { controlSocketPath, type ComputeStatus } from '../../src/compute/control/status.js';
 import { isDbError } from '../../src/base/errors.js';
-import { gone, signalTo } from '../../src/base/daemon/pid-file.js';
+import { gone } from '../../src/base/daemon/pid-file.js';
+import { processOf, signalTo } from '../../src/base/daemon/signals.js';
 import { eventually, PATIENCE_MS, type TestCluster } from '../helpers/cluster.js';
 import type { Random } from '../chaos/random.js';
 
@@ -192,7 +193,7 @@ export class Cycles {
 }
 
 async function kill(pid: number): Promise<void> {
-  signalTo(pid, 'SIGKILL');
+  signalTo(processOf(pid), 'SIGKILL');
   await ended(pid);
 }
 

@@ -4,6 +4,7 @@
  */
 import { readIfThere } from '../absent-files.js';
 import { replaceFileNow } from '../replace-file.js';
+import { processOf, stillRuns, type KnownProcess } from './signals.js';
 
 /** The variable that names the file for a daemon's pid. Unset if no `aurora` command started the daemon. */
 export const PID_FILE_VARIABLE = 'AURORA_PID_FILE';
@@ -64,33 +65,20 @@ function commandLineOf(pid: number): string | null {
 }
 
 export function isAlive(pid: number): boolean {
-  try {
-    process.kill(pid, 0);
-  } catch (err) {
-    return (err as NodeJS.ErrnoException).code === 'EPERM';
-  }
-  // A zombie answers kill(0) too; its parent has only not reaped it yet.
-  const stat = readIfThere(`/proc/${pid}/stat`);
-  return stat === null || !/^\d+ \(.*\) Z/.test(stat);
+  return processOf(pid) !== null;
 }
 
 /**
- * Waits for a process that is not our child to end. There is no event for that, so it polls, as pg_ctl does.
+ * Waits for a process that is not our child to end. There is no event for that, so it polls, as pg_ctl does. A number
+ * means the process that has that pid now.
  */
-export async function gone(pid: number, timeoutMs: number): Promise<boolean> {
+export async function gone(which: KnownProcess | number, timeoutMs: number): Promise<boolean> {
+  const known = typeof which === 'number' ? processOf(which) : which;
+  if (known === null) return true;
   const deadline = performance.now() + timeoutMs;
-  for (let pauseMs = 2; isAlive(pid); pauseMs = Math.min(pauseMs + 1, 20)) {
+  for (let pauseMs = 2; stillRuns(known); pauseMs = Math.min(pauseMs + 1, 20)) {
     if (performance.now() > deadline) return false;
     await new Promise((resolve) => setTimeout(resolve, pauseMs));
   }
   return true;
-}
-
-/** Sends a signal, and ignores a process that has just exited. */
-export function signalTo(pid: number, signal: NodeJS.Signals): void {
-  try {
-    process.kill(pid, signal);
-  } catch (err) {
-    if ((err as NodeJS.ErrnoException).code !== 'ESRCH') throw err;
-  }
 }

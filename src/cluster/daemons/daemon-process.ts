@@ -15,11 +15,11 @@ import {
   gone,
   LOG_FILE_VARIABLE,
   PID_FILE_VARIABLE,
-  signalTo,
   SPARE_VARIABLE,
   watchdogFile,
   writePid,
 } from '../../base/daemon/pid-file.js';
+import { signalGroup, signalTo } from '../../base/daemon/signals.js';
 import { serverEnvironment } from '../../base/daemon/environment.js';
 import { DIRECTORY_VARIABLE } from '../../base/daemon/held-directory.js';
 import { INSTALLATION_VARIABLE } from '../../base/daemon/installation.js';
@@ -33,7 +33,8 @@ import {
   configFile,
   readPid,
   runningPid,
-  watchdogPid,
+  runningProcess,
+  watchdogProcess,
 } from '../directory/running.js';
 import { keepSpare, takeSpare } from './spare-process.js';
 
@@ -321,13 +322,13 @@ async function startHere(
 
 /** Stops the daemon's watchdog, so that the daemon is not restarted when it exits. */
 export async function cancelRestart(runDir: string, name: string): Promise<void> {
-  const pid = watchdogPid(runDir, name);
+  const watchdog = watchdogProcess(runDir, name);
   removeFile(watchdogFile(pidFile(runDir, name)));
   // Without /proc, a pid from before a reboot may belong to any process. The watchdog exits by itself when it
   // finds its file missing.
-  if (pid === null || process.platform !== 'linux') return;
-  signalTo(-pid, 'SIGKILL');
-  await gone(pid, KILLED_MS);
+  if (watchdog === null || process.platform !== 'linux') return;
+  signalGroup(watchdog, 'SIGKILL');
+  await gone(watchdog, KILLED_MS);
 }
 
 /** Cancels the restart of a daemon that is down, for a caller that starts it now. */
@@ -347,10 +348,10 @@ export async function endDaemon(
 ): Promise<boolean> {
   recordUnwanted(runDir, name);
   await cancelRestart(runDir, name);
-  const pid = runningPid(runDir, name);
-  if (pid !== null) {
-    signalTo(pid, signal);
-    if (!(await gone(pid, timeoutMs))) return false;
+  const daemon = runningProcess(runDir, name);
+  if (daemon !== null) {
+    signalTo(daemon, signal);
+    if (!(await gone(daemon, timeoutMs))) return false;
   }
   removeFile(pidFile(runDir, name));
   // A daemon that was just starting may have started its watchdog meanwhile.

@@ -2,6 +2,7 @@
 import type { ComputeStatus } from '../../compute/control/status.js';
 import { DbError, fallBackTo, hasErrno, isDbError } from '../../base/errors.js';
 import { gone } from '../../base/daemon/pid-file.js';
+import { type KnownProcess } from '../../base/daemon/signals.js';
 import { shortBytes } from '../../terminal/units.js';
 import type { Operation } from '../operation/operation.js';
 import { controlRequest } from './control-client.js';
@@ -12,9 +13,13 @@ const ASK_EVERY_MS = 2000;
 type StopPatience = Pick<Operation, 'timeoutMs' | 'progress'>;
 
 /** As waitForStop(), for a daemon of this host. */
-export function untilComputeGone(pid: number, socket: string, patience: StopPatience): Promise<boolean> {
+export function untilComputeGone(
+  daemon: KnownProcess | number,
+  socket: string,
+  patience: StopPatience,
+): Promise<boolean> {
   return waitForStop(
-    (ms) => gone(pid, ms),
+    (ms) => gone(daemon, ms),
     (ms) => controlRequest<ComputeStatus>(socket, 'GET', '/status', ms),
     patience,
   );

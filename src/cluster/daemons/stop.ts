@@ -28,12 +28,13 @@ import { branchLayouts, clusterLayout, type ClusterLayout } from '../directory/l
 import type { VolumeInfo } from '../records/manifest.js';
 import { forgetPointInTime, pointInTimeComputes } from '../records/point-in-time-records.js';
 import { untilStopped } from '../../base/time/waiting.js';
-import { gone, signalTo } from '../../base/daemon/pid-file.js';
+import { gone } from '../../base/daemon/pid-file.js';
+import { signalTo } from '../../base/daemon/signals.js';
 import { recordUnwanted, wantedIn } from '../../base/daemon/wanted-file.js';
 import {
   computeDaemonName,
   storageDaemonName,
-  runningPid,
+  runningProcess,
   computePid,
   isStorageActive,
 } from '../directory/running.js';
@@ -63,6 +64,8 @@ export interface StopManner {
 export interface StopOptions extends OperationRequest, StopManner {
   /** Returns the name of the branch in a directory, for its messages. */
   nameOfBranch?: (root: string) => string;
+  /** The storage nodes run until it returns. It is called once all computes have stopped. */
+  beforeStorage?: (() => Promise<void>) | undefined;
 }
 
 /**
@@ -71,8 +74,8 @@ export interface StopOptions extends OperationRequest, StopManner {
  * pg_ctl).
  */
 export async function stopCluster(request: StopOptions): Promise<void> {
-  const { mode = 'fast', wait = true, nameOfBranch } = request;
-  const options = { ...operationOf(request), mode, wait, nameOfBranch };
+  const { mode = 'fast', wait = true, nameOfBranch, beforeStorage } = request;
+  const options = { ...operationOf(request), mode, wait, nameOfBranch, beforeStorage };
   const found = findDaemons(clusterLayout(options.root));
   const wereMoved = await endFormerDaemons(found);
   if (wereMoved) options.progress(ENDED_MOVED);
@@ -150,6 +153,7 @@ async function stopDaemons(
     if (found && !options.wait) return;
     const hadUnlisted = await stopUnlisted(processes, 'compute', options);
     const nodes = manifest.storageNodes.filter((node) => isStorageActive(layout, node.id));
+    if (nodes.length > 0) await options.beforeStorage?.();
     if (nodes.length > 0)
       progress(`stopping storage node${nodes.length > 1 ? 's' : ''} ${nodes.map((n) => n.id).join(', ')}`);
     const ended = await Promise.all(
@@ -276,8 +280,8 @@ export async function stopCompute(
   const { volume } = manifest;
   const name = computeDaemonName(compute.name);
   recordUnwanted(layout.run, name);
-  const pid = runningPid(layout.run, name);
-  if (pid === null) return false;
+  const daemon = runningProcess(layout.run, name);
+  if (daemon === null) return false;
   const immediate = mode === 'immediate';
   const failureFile = stopFailurePath(volume.socketDir, compute.name);
   unlessAbsentNow(() => unlinkSync(failureFile), undefined, 'EACCES', 'EROFS', 'ENOTDIR');
@@ -290,13 +294,13 @@ export async function stopCompute(
     // A daemon whose control socket does not answer gets a signal instead: SIGTERM for a fast stop, SIGQUIT
     // for an immediate one.
     if (!(err instanceof DbError)) throw err;
-    signalTo(pid, immediate ? 'SIGQUIT' : 'SIGTERM');
+    signalTo(daemon, immediate ? 'SIGQUIT' : 'SIGTERM');
   });
   if (!wait) return true;
   // A daemon that does not react is killed, and its PostgreSQL with it. All acknowledged data is on the
   // storage nodes.
-  if (immediate && !(await gone(pid, Math.min(IMMEDIATE_MS, timeoutMs)))) signalTo(pid, 'SIGKILL');
-  if (!(await untilComputeGone(pid, controlSocketPath(volume.socketDir, compute.name), context))) {
+  if (immediate && !(await gone(daemon, Math.min(IMMEDIATE_MS, timeoutMs)))) signalTo(daemon, 'SIGKILL');
+  if (!(await untilComputeGone(daemon, controlSocketPath(volume.socketDir, compute.name), context))) {
     const kind = compute.role === 'replica' ? 'replica' : 'compute';
     const who = compute.role === 'primary' ? 'server' : `${kind} "${compute.name}"`;
     throw new DbError('CLUSTER_TIMEOUT', `${who} does not shut down`, {

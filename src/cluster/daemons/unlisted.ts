@@ -1,6 +1,7 @@
 /** Stops the daemons that a cluster's files no longer name, because somebody has removed those files. */
 import { DbError } from '../../base/errors.js';
-import { gone, isAlive, signalTo } from '../../base/daemon/pid-file.js';
+import { gone } from '../../base/daemon/pid-file.js';
+import { signalTo, stillRuns } from '../../base/daemon/signals.js';
 import { killDaemons, type FoundDaemon } from '../files/find-daemons.js';
 import type { StopMode } from '../../postgres/process.js';
 
@@ -11,14 +12,14 @@ export async function stopUnlisted(
   { mode, timeoutMs }: { readonly mode: StopMode; readonly timeoutMs: number },
 ): Promise<boolean> {
   const left = found.filter(
-    ({ pid, name, standing }) => standing === 'here' && name.startsWith(`${kind}-`) && isAlive(pid),
+    (daemon) => daemon.standing === 'here' && daemon.name.startsWith(`${kind}-`) && stillRuns(daemon),
   );
   const isKilled = (daemon: FoundDaemon): boolean => mode === 'immediate' || daemon.kind === 'watchdog';
   await killDaemons(left.filter(isKilled));
-  const end = async ({ pid, name }: FoundDaemon): Promise<void> => {
-    signalTo(pid, 'SIGTERM');
-    if (!(await gone(pid, timeoutMs)))
-      throw new DbError('CLUSTER_TIMEOUT', `${name} does not shut down`, {
+  const end = async (daemon: FoundDaemon): Promise<void> => {
+    signalTo(daemon, 'SIGTERM');
+    if (!(await gone(daemon, timeoutMs)))
+      throw new DbError('CLUSTER_TIMEOUT', `${daemon.name} does not shut down`, {
         hint: 'Try again with "-m immediate".',
       });
   };

@@ -2,6 +2,7 @@
 import path from 'node:path';
 import { removeFile } from '../../base/absent-files.js';
 import { pidIn, runsWith, watchdogFile } from '../../base/daemon/pid-file.js';
+import { processOf, type KnownProcess } from '../../base/daemon/signals.js';
 import { realPath } from './place.js';
 import type { ClusterLayout } from './layout.js';
 
@@ -25,17 +26,27 @@ export function readPid(runDir: string, name: string): number | null {
  * count.
  */
 export function runningPid(runDir: string, name: string): number | null {
+  return runningProcess(runDir, name)?.pid ?? null;
+}
+
+/** As runningPid(), for a caller that will signal the daemon or wait for it. */
+export function runningProcess(runDir: string, name: string): KnownProcess | null {
   return ifRunning(readPid(runDir, name), configFile(runDir, name));
 }
 
 /** Returns the pid of the process that restarts the daemon after its death; null when there is none. */
 export function watchdogPid(runDir: string, name: string): number | null {
+  return watchdogProcess(runDir, name)?.pid ?? null;
+}
+
+export function watchdogProcess(runDir: string, name: string): KnownProcess | null {
   return ifRunning(pidIn(watchdogFile(pidFile(runDir, name))), configFile(runDir, name));
 }
 
-function ifRunning(pid: number | null, config: string): number | null {
+function ifRunning(pid: number | null, config: string): KnownProcess | null {
+  const known = processOf(pid);
   // Compare the whole argument, because one cluster's path may be a suffix of another's.
-  return pid !== null && runsWith(pid, (word) => isSameFile(word, config)) ? pid : null;
+  return known && runsWith(known.pid, (word) => isSameFile(word, config)) ? known : null;
 }
 
 function isSameFile(a: string, b: string): boolean {

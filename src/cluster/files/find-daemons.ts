@@ -6,14 +6,14 @@ import { readdirSync, readlinkSync, statSync } from 'node:fs';
 import path from 'node:path';
 import { makeSubdirectory, readIfThere, unlessAbsentNow } from '../../base/absent-files.js';
 import { DbError, hasErrno } from '../../base/errors.js';
-import { gone, signalTo, writePid } from '../../base/daemon/pid-file.js';
+import { gone, writePid } from '../../base/daemon/pid-file.js';
+import { processOf, signalGroup, signalTo, type KnownProcess } from '../../base/daemon/signals.js';
 import { branchLayouts, type ClusterLayout } from '../directory/layout.js';
 import { otherOwner } from '../directory/owner.js';
 import { realPath } from '../directory/place.js';
 import { pidFile, runningPid } from '../directory/running.js';
 
-export interface FoundDaemon {
-  readonly pid: number;
+export interface FoundDaemon extends KnownProcess {
   /** As in its files in run/. */
   readonly name: string;
   /** An activator is the main process of its compute. */
@@ -48,7 +48,9 @@ export function findDaemons(home: ClusterLayout): FoundDaemon[] {
     const line = /^\d+$/.test(entry) ? readIfThere(`/proc/${entry}/cmdline`) : null;
     const [, root, name] = COMMAND_LINE.exec(line ?? '') ?? [];
     const kind = KINDS[line?.slice(0, line.indexOf('\0')) ?? ''] ?? 'daemon';
-    return root && name ? { pid: Number(entry), root, name, kind } : [];
+    // Its directory is checked below, and so after this.
+    const known = root && name ? processOf(Number(entry)) : null;
+    return known && root && name ? { ...known, root, name, kind } : [];
   });
   if (candidates.length === 0) return [];
   const ours = new Map([home, ...branchLayouts(home)].map((layout) => [identityOf(layout.root), layout]));
@@ -133,22 +135,23 @@ export async function endFormerDaemons(found: readonly FoundDaemon[]): Promise<b
   const moved = found.filter(({ standing }) => standing === 'moved');
   await killDaemons(moved);
   await Promise.all(
-    found.filter(({ standing }) => standing === 'replaced').map(({ pid }) => gone(pid, NOTICE_MS)),
+    found.filter(({ standing }) => standing === 'replaced').map((daemon) => gone(daemon, NOTICE_MS)),
   );
   return moved.length > 0;
 }
 
 /** Ends daemons at once, as a crash would: all commits are on disk. Throws CLUSTER_TIMEOUT. */
 export async function killDaemons(daemons: readonly FoundDaemon[]): Promise<void> {
-  for (const { pid, kind } of daemons) if (kind === 'watchdog') signalTo(-pid, 'SIGKILL');
-  const end = async ({ pid, name }: FoundDaemon): Promise<void> => {
+  for (const daemon of daemons) if (daemon.kind === 'watchdog') signalGroup(daemon, 'SIGKILL');
+  const end = async (daemon: FoundDaemon): Promise<void> => {
+    const { pid, name } = daemon;
     // A compute first stops its PostgreSQL, which holds the port.
     if (name.startsWith('compute-')) {
-      signalTo(pid, 'SIGQUIT');
-      if (await gone(pid, NOTICE_MS)) return;
+      signalTo(daemon, 'SIGQUIT');
+      if (await gone(daemon, NOTICE_MS)) return;
     }
-    signalTo(pid, 'SIGKILL');
-    if (!(await gone(pid, NOTICE_MS)))
+    signalTo(daemon, 'SIGKILL');
+    if (!(await gone(daemon, NOTICE_MS)))
       throw new DbError('CLUSTER_TIMEOUT', `${name} (PID: ${pid}) does not end`, {
         hint: 'It may be waiting for a disk. Check the log of the kernel.',
       });

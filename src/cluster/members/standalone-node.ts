@@ -10,7 +10,7 @@ import { DbError, errorMessage } from '../../base/errors.js';
 import { replaceFileNow } from '../../base/replace-file.js';
 import { TEXT, whole } from '../../base/rules.js';
 import { parseStored, withFields } from '../../base/stored-json.js';
-import { signalTo } from '../../base/daemon/pid-file.js';
+import { signalTo } from '../../base/daemon/signals.js';
 import { pollUntil } from '../../base/time/waiting.js';
 import type { NodeStatus } from '../../net/node-status.js';
 import { loadSecret } from '../../net/security/secret.js';
@@ -26,7 +26,7 @@ import { makeDirectories, removeEmpty } from '../files/new-directory.js';
 import { Interrupt } from '../operation/interrupt.js';
 import type { Operation } from '../operation/operation.js';
 import { keptPoolSettings } from '../records/pool-settings.js';
-import { storageDaemonName, runningPid, isStorageActive } from '../directory/running.js';
+import { storageDaemonName, runningPid, runningProcess, isStorageActive } from '../directory/running.js';
 
 const ASK_MS = 3000;
 /** A member that can be reached answers at once. */
@@ -88,8 +88,7 @@ export async function joinLoneNode(
   const made = prepareLoneNode(dir, node);
   const name = storageDaemonName(node.nodeId);
   const interrupt = new Interrupt(() => {
-    const pid = runningPid(runDirOf(dir), name);
-    if (pid !== null) signalTo(pid, 'SIGTERM');
+    signalTo(runningProcess(runDirOf(dir), name), 'SIGTERM');
   }, cancellation);
   try {
     const started = await startLoneNode(operation, walDir);

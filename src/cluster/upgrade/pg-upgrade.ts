@@ -8,6 +8,7 @@ import { promises as fs } from 'node:fs';
 import os from 'node:os';
 import path from 'node:path';
 import { ALTERED_FILE } from '../../compute/files/volume-files.js';
+import { processOf, signalGroup, signalTo } from '../../base/daemon/signals.js';
 import { runInitdb } from '../../postgres/initdb.js';
 import { credentials, giveTo, type PgInstall } from '../../postgres/install.js';
 import { readIfThere, unlessAbsent } from '../../base/absent-files.js';
@@ -17,7 +18,7 @@ import type { RelationFork } from '../../engine/pages/types.js';
 import { relationPath } from '../../engine/wal/relation-path.js';
 import { ForkNumber } from '../../engine/wal/types.js';
 import { serverEnvironment } from '../../base/daemon/environment.js';
-import { isAlive, signalTo } from '../../base/daemon/pid-file.js';
+import { postmasterOf } from '../../postgres/former.js';
 import { exportCluster } from '../export/export.js';
 import { cautionOf, type UpgradeCaution } from './cautions.js';
 import type { Survey } from './survey.js';
@@ -112,7 +113,8 @@ export async function runPgUpgrade(space: Workspace): Promise<UpgradeCaution[]> 
       stdio: ['ignore', file.fd, file.fd],
       detached: true,
     });
-    const interrupt = (): void => signalTo(-child.pid!, 'SIGTERM');
+    const leader = processOf(child.pid);
+    const interrupt = (): void => signalGroup(leader, 'SIGTERM');
     signal.addEventListener('abort', interrupt);
     const [status] = await once(child, 'exit').finally(() => signal.removeEventListener('abort', interrupt));
     signal.throwIfAborted();
@@ -182,6 +184,5 @@ async function failure(space: Workspace, said: string): Promise<DbError> {
 
 /** A pg_upgrade that was interrupted leaves its server running. */
 function endServer(dataDir: string): void {
-  const pid = Number.parseInt(readIfThere(path.join(dataDir, 'postmaster.pid')) ?? '', 10);
-  if (pid > 0 && isAlive(pid)) signalTo(pid, 'SIGQUIT');
+  signalTo(postmasterOf(path.join(dataDir, 'postmaster.pid')), 'SIGQUIT');
 }

@@ -17,6 +17,7 @@
 #include "clients.h"
 #include "pages.h"
 #include "place.h"
+#include "process.h"
 #include "../sleep/passing.h"
 
 #define ORDER_MAX 65536
@@ -42,7 +43,7 @@ static struct caller {
 static int next_caller;
 
 static struct {
-    pid_t pid; /* 0: there is none */
+    struct process process;
     int link;
     enum { RUNS, SLEEPS, FAILS } verdict;
     bool has_served;
@@ -52,7 +53,7 @@ static struct {
 static int deaths;
 static long long asleep_since_ms;
 
-static pid_t postmaster;
+static struct process postmaster;
 /* The state that the daemon has requested, and whether the postmaster accepts clients right now. */
 static bool is_to_open = true, is_open = true;
 /* The number of the order that is waiting for the postmaster, or 0. */
@@ -68,21 +69,21 @@ static void keep(char **place, const char *text)
 
 static void signal_postmaster(void)
 {
-    if (postmaster != 0 && !is_signaled) kill(postmaster, ACTIVATOR_SIGNAL);
+    if (!is_signaled) process_signal(postmaster, ACTIVATOR_SIGNAL);
     is_signaled = true;
 }
 
 /* Shuts the activator for a postmaster that is just starting; `pid` is 0 if there is none. */
 static void shut_for(pid_t pid)
 {
-    postmaster = pid;
+    postmaster = process_of(pid);
     is_to_open = is_open = is_signaled = false;
     awaited = 0;
 }
 
 static void accept_clients(void)
 {
-    for (int i = 0; i < listeners.count; i++) clients_accept(listeners.fds[i], daemon_.pid);
+    for (int i = 0; i < listeners.count; i++) clients_accept(listeners.fds[i], daemon_.process.pid);
 }
 
 static void refuse(const char *reason)
@@ -99,7 +100,7 @@ static void refuse(const char *reason)
 static void stop(int number)
 {
     is_stopping = true;
-    if (daemon_.pid != 0) kill(daemon_.pid, number);
+    process_signal(daemon_.process, number);
 }
 
 // ---- the daemon ----
@@ -186,7 +187,7 @@ static void wake(void)
         fall_asleep();
         return;
     }
-    daemon_.pid = pid;
+    daemon_.process = process_of(pid);
     daemon_.link = pair[0];
     daemon_.verdict = RUNS;
     daemon_.has_served = is_wanted = pages.is_asleep = false;
@@ -200,7 +201,7 @@ static void obey(char *order)
     bool opens = strcmp(order, "open") == 0;
     if (opens || strcmp(order, "shut") == 0) {
         awaited = strtol(text, &text, 10);
-        postmaster = atoi(text);
+        postmaster = process_of(atoi(text));
         is_to_open = opens;
         is_signaled = is_wanted = false;
         is_in_use = daemon_.has_served = true;
@@ -230,9 +231,9 @@ static void daemon_ended(void)
      * An exiting process closes its files one by one, and the next daemon needs its metrics port. The first
      * daemon is not our child.
      */
-    waitpid(daemon_.pid, NULL, 0);
+    waitpid(daemon_.process.pid, NULL, 0);
     daemon_.link = -1;
-    daemon_.pid = 0;
+    daemon_.process = process_of(0);
     shut_for(0);
     /* Before the first order the pid file may not name the activator, so no command could stop it. */
     if (!is_in_use) {
@@ -277,7 +278,7 @@ static void read_signal(void)
     if (read(signals, &caught, sizeof caught) != sizeof caught || caught.ssi_signo == SIGPIPE) return;
     if (caught.ssi_signo != SIGHUP) stop(caught.ssi_signo);
     /* SIGHUP would kill a daemon that is still starting, and that one reads the settings anyway. */
-    else if (daemon_.pid != 0 && daemon_.has_served) kill(daemon_.pid, SIGHUP);
+    else if (daemon_.has_served) process_signal(daemon_.process, SIGHUP);
 }
 
 // ---- callers: the postmaster, commands, health checks ----
@@ -321,7 +322,7 @@ static void answer_caller(struct caller *caller)
         shut_for(peer_of(fd));
         passing_send(fd, ANSWER_SHUT, &listeners);
     } else if (request[0] == CALL_EXCHANGE) {
-        if (peer_of(fd) == postmaster) answer_exchange(fd, &brought);
+        if (peer_of(fd) == postmaster.pid) answer_exchange(fd, &brought);
         else passing_send(fd, ANSWER_SHUT, &(struct passed){0});
     } else if (is_route(request, "POST /wake")) {
         is_wanted = true;
@@ -364,7 +365,7 @@ enum {
 static void turn(void)
 {
     static struct pollfd entries[AT_CLIENTS + CLIENTS_MAX];
-    int timeout_ms = daemon_.pid == 0 ? PLACE_CHECK_MS : -1;
+    int timeout_ms = daemon_.process.pid == 0 ? PLACE_CHECK_MS : -1;
     int fds[AT_CLIENTS] = {signals, daemon_.link, own_socket, metrics_socket};
     for (int i = 0; i < CALLERS_MAX; i++) fds[AT_CALLERS + i] = callers[i].fd;
     for (int i = 0; i < PASSED_MAX; i++)
@@ -374,7 +375,7 @@ static void turn(void)
     if (poll(entries, AT_CLIENTS + count, timeout_ms) < 0) return;
     clients_serve(entries + AT_CLIENTS);
     for (int i = AT_LISTENERS; i < AT_CLIENTS; i++)
-        if (entries[i].revents) clients_accept(fds[i], daemon_.pid);
+        if (entries[i].revents) clients_accept(fds[i], daemon_.process.pid);
     for (int i = 0; i < CALLERS_MAX; i++)
         if (entries[AT_CALLERS + i].revents) answer_caller(&callers[i]);
     for (int i = AT_OWN; i <= AT_METRICS; i++)
@@ -382,7 +383,7 @@ static void turn(void)
     if (entries[AT_SIGNALS].revents) read_signal();
     if (entries[AT_LINK].revents) read_orders();
     if (clients_may_pass(is_open)) signal_postmaster();
-    if (daemon_.pid != 0 || is_stopping) return;
+    if (daemon_.process.pid != 0 || is_stopping) return;
     if (place_is_lost()) {
         log_line("fatal", "the compute's directory was moved, replaced or deleted: the activator exits");
         is_stopping = true;
@@ -404,7 +405,7 @@ static bool prepare(void)
     control_path = getenv("AURORA_ACTIVATOR_CONTROL");
     if (!own_path || !control_path || fcntl(LINK_FD, F_SETFD, FD_CLOEXEC) < 0) return false;
     daemon_.link = LINK_FD;
-    daemon_.pid = getppid();
+    daemon_.process = process_of(getppid());
     prctl(PR_SET_NAME, "aurora-activator");
     place_hold();
     for (int i = 0; i < CALLERS_MAX; i++) callers[i].fd = -1;
@@ -457,7 +458,7 @@ int main(int argc, char **argv)
         return 1;
     }
     dprintf(daemon_.link, "0\n");
-    while (!is_stopping || daemon_.pid != 0) turn();
+    while (!is_stopping || daemon_.process.pid != 0) turn();
     leave();
     return exit_status;
 }

@@ -6,6 +6,7 @@ import path from 'node:path';
 import { createInterface } from 'node:readline';
 import { pipeline } from 'node:stream/promises';
 import type { NewDataDirectory } from '../../cluster/create/create.js';
+import { processOf, signalGroup, signalOrphans } from '../../base/daemon/signals.js';
 import { shellWord } from '../../base/shell-word.js';
 import { credentials } from '../../postgres/install.js';
 import { unlessAbsent } from '../../base/absent-files.js';
@@ -124,7 +125,8 @@ async function outcomeOf(
       if (stream === child.stderr && last.push(line) > LAST_LINES) last.shift();
     });
   const closed = new Promise((resolve) => child.once('close', resolve));
-  const end = (): void => endGroup(child.pid);
+  const leader = processOf(child.pid);
+  const end = (): void => signalGroup(leader, 'SIGKILL');
   stop?.addEventListener('abort', end);
   // A program may end without reading all of its input. Its status then tells whether that was a failure.
   const fed = pipeline(input, child.stdin).then(
@@ -137,16 +139,8 @@ async function outcomeOf(
     (err: unknown) => `could not run ${child.spawnfile}: ${errnoWords(err)}`,
   );
   stop?.removeEventListener('abort', end);
-  end();
+  if (child.pid !== undefined) signalOrphans(child.pid, 'SIGKILL');
   await orAfter(closed, OUTPUT_MS, null);
   stop?.throwIfAborted();
   return (await fed) ?? (failure && [failure, ...last].join('\n'));
-}
-
-function endGroup(pid: number | undefined): void {
-  try {
-    if (pid !== undefined) process.kill(-pid, 'SIGKILL');
-  } catch (err) {
-    if (!hasErrno(err, 'ESRCH')) throw err;
-  }
 }
