@@ -27,7 +27,7 @@ import { ConfigurationWatch, MainWatch } from './nodes/watches.js';
 import { heldBy, type ComputeConfig } from './config.js';
 import { writeDestinations } from './outbound.js';
 import { Lender } from './borrowing/lender.js';
-import { controlSocketPath, type ComputeStatus } from './control/status.js';
+import { controlSocketPath, type ComputeStatus, type StorageNeed } from './control/status.js';
 import { answerQuestions, ControlServer } from './control/server.js';
 import { FailoverWatch } from './failover/watch.js';
 import { OtherComputes } from './failover/other-computes.js';
@@ -83,6 +83,7 @@ export class ComputeDaemon {
   private nextConfig: ComputeConfig | null = null;
   private checkpointAfter: Lsn = INVALID_LSN;
   private readonly stopping = new AbortController();
+  private readonly stoppingAtOnce = new AbortController();
   /** Cancels the start of a replica that is being promoted. */
   private promotion = new AbortController();
   private failover: FailoverWatch | null = null;
@@ -172,6 +173,7 @@ export class ComputeDaemon {
           promote: () => daemon.promote(),
           handOver: (successor) => daemon.handOver(successor),
           leave: () => daemon.dispatch({ type: 'leave' }),
+          storageNeed: () => daemon.storageNeed(),
           checkMain: () => daemon.checkMain(),
           forget: (name) => void removeFromRoster(config.socketDir, name),
           allow: (destinations) => writeDestinations(config.socketDir, destinations),
@@ -297,6 +299,14 @@ export class ComputeDaemon {
     };
   }
 
+  private async storageNeed(): Promise<StorageNeed> {
+    const { role, phase, isLeaving, stopMode } = this.lifecycle;
+    if (role !== 'primary' && phase !== 'promoting') return 'none';
+    if (isLeaving || stopMode !== null) return 'stop';
+    const mayHaveUnlogged = (await this.present.primary?.parts.unlogged.exist()) ?? phase !== 'running';
+    return mayHaveUnlogged ? 'unlogged' : 'none';
+  }
+
   private get present(): Present {
     const { role, phase, problem } = this.lifecycle;
     const daemon = {
@@ -388,7 +398,7 @@ export class ComputeDaemon {
         return answered((await this.sleeper.otherPrimarySleeps()) || others.hasPrimary());
       case 'start-primary':
         await renewPrograms(context);
-        this.run = await startWriter(this.owner, signal);
+        this.run = await startWriter(this.owner, { any: signal, immediate: this.stoppingAtOnce.signal });
         return { type: 'started', epoch: this.run.epoch };
       case 'check-overtaken':
         return answered(await others.overtaken(step.epoch));
@@ -459,6 +469,7 @@ export class ComputeDaemon {
         this.failover?.close();
         return this.askCheckpoint(INVALID_LSN);
       case 'cancel-steps':
+        if (this.lifecycle.stopMode === 'immediate') this.stoppingAtOnce.abort();
         return this.stopping.abort();
       case 'cancel-replica-start':
         return this.promotion.abort();
@@ -482,7 +493,7 @@ export class ComputeDaemon {
 
   private stopRun(mode: StopMode, withinMs: number | undefined): void {
     const run = this.run!;
-    const { stopMode, nextMode, successor } = this.lifecycle;
+    const { stopMode, nextMode, successor, isLeaving } = this.lifecycle;
     const stop = (how: StopMode, after: AfterStop = {}): Promise<void> =>
       run
         .stop(how, after)
@@ -490,7 +501,8 @@ export class ComputeDaemon {
     const late = withinMs === undefined ? undefined : setTimeout(() => void stop('immediate'), withinMs);
     const after = {
       hasNextRun: stopMode === null,
-      hasSuccessor: successor !== '',
+      // The host of the successor may be about to stop too, and all of it together is a clean stop.
+      skipsUnlogged: successor !== '' && stopMode === null && !isLeaving,
       isDemotion: nextMode === 'following',
     };
     void stop(mode, after).then(() => clearTimeout(late));

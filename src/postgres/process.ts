@@ -115,8 +115,9 @@ export class PostgresProcess {
         // As pg_ctl does: the pid file shows it, whatever the language and destination of PostgreSQL's log.
         poll = setInterval(() => {
           try {
-            if (signal?.aborted) reject(notWaitedFor(signal));
-            else if (isReady(options.dataDir, server.pid)) resolve();
+            // One that is ready may have clients, so the caller decides how it ends.
+            if (isReady(options.dataDir, server.pid)) resolve();
+            else if (signal?.aborted) reject(notWaitedFor(signal));
           } catch (cause) {
             reject(failed(`cannot tell whether postgres is ready: ${errorMessage(cause)}`, cause));
           }

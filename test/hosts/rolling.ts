@@ -4,6 +4,7 @@
  * are compared with those for PROMOTIONS (3) runs of `aurora promote` on the same cluster. Prints Markdown.
  */
 import assert from 'node:assert/strict';
+import { setTimeout as sleep } from 'node:timers/promises';
 import {
   describeMachine,
   judge,
@@ -20,6 +21,7 @@ import { whyNoHosts } from './network.js';
 import { hostAt, seconds } from './scenario.js';
 import { MEMBERS, ServedHosts } from './served.js';
 
+const SIGNALS_APART_MS = 4000;
 const CLIENT = MEMBERS.length + 1;
 const GATEWAY_PORT = 6432;
 const WAIT_FACTOR_MAX = 2;
@@ -90,6 +92,27 @@ async function rollingRestart(served: ServedHosts): Promise<void> {
   }
 }
 
+/**
+ * Stops all hosts within a few seconds, and starts them again. Returns whether an unlogged table has kept its rows.
+ * `primaryAtMs`, `othersAtMs`: when the primary's host and the others get their signals.
+ */
+async function keepsUnlogged(served: ServedHosts, primaryAtMs: number, othersAtMs: number): Promise<boolean> {
+  await served.sql(
+    1,
+    'drop table if exists job',
+    'create unlogged table job as select generate_series(1, 100)',
+  );
+  const primary = hostAt(served.hosts, await served.sql(1, 'select host(inet_server_addr())'));
+  const stop = async (host: number): Promise<void> => {
+    await sleep(host === primary ? primaryAtMs : othersAtMs);
+    assert.equal(await served.signal(host, 'SIGTERM'), 0, `the exit status of host ${host}`);
+  };
+  await Promise.all(MEMBERS.map(stop));
+  for (const host of MEMBERS) served.start(host);
+  await served.ready(...MEMBERS);
+  return (await served.sql(1, 'select count(*) from job')) === '100';
+}
+
 async function run(served: ServedHosts): Promise<string[]> {
   const { hosts } = served;
   for (const host of MEMBERS) served.start(host);
@@ -104,6 +127,16 @@ async function run(served: ServedHosts): Promise<string[]> {
   }
   rolls.push(await measure(served, 'a rolling restart', () => rollingRestart(served)));
   await served.assertOneCluster();
+  const stops: Goal[] = [];
+  for (const [when, primaryAtMs, othersAtMs] of [
+    ['with', 0, 0],
+    ['before', 0, SIGNALS_APART_MS],
+    ['after', SIGNALS_APART_MS, 0],
+  ] as const)
+    stops.push([
+      `unlogged rows outlast a stop of the primary's host ${when} the others`,
+      await keepsUnlogged(served, primaryAtMs, othersAtMs),
+    ]);
   const usualMs = median(promotions.map(({ waitMs }) => waitMs));
   const all = [...promotions, ...rolls];
   const rows = all.map(({ what, tookMs, waitMs, acknowledged, missing }) => [
@@ -118,6 +151,7 @@ async function run(served: ServedHosts): Promise<string[]> {
     table(['', 'takes', 'longest wait', "times the promotions' median", 'rows', 'missing'], rows),
     judge([
       ['no acknowledged row is missing', all.every(({ missing }) => missing === 0)],
+      ...stops,
       ...rolls.map(({ what, waitMs }): Goal => [
         `in ${what}, no client waits more than twice as long as for a promotion`,
         waitMs <= WAIT_FACTOR_MAX * usualMs,

@@ -4,6 +4,8 @@ import { stopComputeNamed } from '../../src/cluster/computes/computes.js';
 import { whileWritten } from '../../src/cluster/computes/own-writer.js';
 import { suspendCompute } from '../../src/cluster/computes/sleep.js';
 import type { ComputeReport } from '../../src/cluster/status/status.js';
+import { controlRequest } from '../../src/cluster/daemons/control-client.js';
+import { controlSocketPath } from '../../src/compute/control/status.js';
 import { gone } from '../../src/base/daemon/pid-file.js';
 import { aurora, type CliResult } from '../commands/cli.js';
 import { PATIENCE_MS, TestCluster } from '../helpers/cluster.js';
@@ -145,27 +147,47 @@ export class Twins {
       this.beside('fast', () => suspendCompute(this.cluster.layout.root, this.names[0]!, PATIENCE_MS)),
     // To unlogged relations, the promotion of a standby is the same as a crash.
     'a switchover': () =>
-      this.beside('immediate', async () => {
-        const [primary, replica] = this.names as [string, string];
-        if (replica === 'r1' && !this.hasReplica) await this.computes.add('r1');
-        else await this.computes.start(replica);
-        this.hasReplica = true;
+      this.switchedOver('immediate', async (_, replica) => {
         const { stderr } = await this.run('promote', replica);
         assert.match(
           stderr,
           /unlogged tables and sequences are empty on a promoted replica: .*postgres\.public\.item,/,
         );
-        this.names.reverse();
-        await this.computes.is(primary, 'replica');
-        await stopComputeNamed({
-          root: this.cluster.layout.root,
-          name: primary,
-          mode: 'fast',
-          timeoutMs: PATIENCE_MS,
-        });
+      }),
+    // The other hosts may be about to stop too.
+    'a switchover from a host that stops': () =>
+      this.switchedOver('fast', async (primary, replica) => {
+        const socket = controlSocketPath(this.cluster.socketDir, primary);
+        const need = (): Promise<unknown> => controlRequest(socket, 'GET', '/storage-need', PATIENCE_MS);
+        assert.deepEqual(await need(), { need: 'unlogged' });
+        await controlRequest(socket, 'POST', '/leave', PATIENCE_MS);
+        assert.deepEqual(await need(), { need: 'stop' });
+        await controlRequest(socket, 'POST', `/handover?to=${replica}`, PATIENCE_MS);
+        await this.computes.is(replica, 'primary');
       }),
   };
   private hasReplica = false;
+
+  private switchedOver(
+    mode: 'fast' | 'immediate',
+    switchOver: (primary: string, replica: string) => Promise<void>,
+  ): Promise<void> {
+    return this.beside(mode, async () => {
+      const [primary, replica] = this.names as [string, string];
+      if (replica === 'r1' && !this.hasReplica) await this.computes.add('r1');
+      else await this.computes.start(replica);
+      this.hasReplica = true;
+      await switchOver(primary, replica);
+      this.names.reverse();
+      await this.computes.is(primary, 'replica');
+      await stopComputeNamed({
+        root: this.cluster.layout.root,
+        name: primary,
+        mode: 'fast',
+        timeoutMs: PATIENCE_MS,
+      });
+    });
+  }
 
   /** Ends these processes as pg_ctl or the shutdown of a machine does. */
   private signalled(choose: (primary: ComputeReport) => number[]): Promise<void> {

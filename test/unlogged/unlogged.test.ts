@@ -1,12 +1,15 @@
 /** Unlogged tables and sequences follow PostgreSQL's rules. A plain server that goes through the same is the oracle. */
 import assert from 'node:assert/strict';
-import { closeSync, openSync, writeFileSync, writeSync } from 'node:fs';
+import { once } from 'node:events';
+import { closeSync, globSync, openSync, writeFileSync, writeSync } from 'node:fs';
 import net from 'node:net';
 import path from 'node:path';
+import { readIfThere } from '../../src/base/absent-files.js';
+import { openCluster } from '../../src/index.js';
 import { parseLsn } from '../../src/engine/lsn.js';
 import { Random } from '../chaos/random.js';
 import { aurora } from '../commands/cli.js';
-import { PATIENCE_MS } from '../helpers/cluster.js';
+import { eventually, PATIENCE_MS } from '../helpers/cluster.js';
 import { startPlainPostgres } from '../helpers/plain-postgres.js';
 import { THOROUGH } from '../helpers/thorough.js';
 import { contents, insert, Twins } from './twins.js';
@@ -78,6 +81,53 @@ describe('unlogged relations', function () {
     await twins.assertEqual('a crash without a transaction before it');
   });
 
+  it('outlast a stop that arrives while the start is finishing, after a commit', async () => {
+    const { cluster } = twins;
+    await twins.both(insert(100, 5));
+    await twins.restarted('fast', async () => {
+      // Each of the daemon's sessions takes that long, and the start needs several in a row.
+      const starting = Promise.allSettled([cluster.startPrimary({ pre_auth_delay: '1' })]);
+      const lockFile = path.join(cluster.computeDir, '*/*/postmaster.pid');
+      const isReady = (file: string): boolean => /^ready/m.test(readIfThere(file) ?? '');
+      await eventually('PostgreSQL is ready', () => globSync(lockFile).some(isReady));
+      await twins.both('create table visit ()');
+      await twins.stopPrimary();
+      await starting;
+      await cluster.startPrimary({});
+      await twins.stopPrimary();
+    });
+    await twins.assertEqual('a stop during a start');
+  });
+
+  it('have usable indexes after a crash, also those whose init forks PostgreSQL does not log', async () => {
+    const { cluster } = twins;
+    await cluster.sql(`begin; create extension bloom; create unlogged table tag (k int, tags int[]);
+      create index on tag using bloom (k); create index on tag using gin (tags);
+      savepoint s; create index on tag using bloom (k); rollback to s; commit`);
+    await twins.ends['a crash']!();
+    await cluster.sql(`insert into tag values (1, '{2}')`);
+    const session = await twins.computes.client('primary');
+    await session.query('set enable_seqscan = off');
+    for (const where of ['k = 1', `tags @> '{2}'`])
+      assert.deepEqual((await session.query(`select k from tag where ${where}`)).rows, [{ k: 1 }]);
+    await session.query('drop table tag').finally(() => session.end());
+  });
+
+  it('are not alone in that: free space maps survive a crash right after a CHECKPOINT', async () => {
+    const { cluster } = twins;
+    await cluster.sql(
+      'create extension pg_freespacemap; create table holes as select generate_series(1, 2000) n',
+    );
+    await cluster.sql('vacuum holes');
+    const free = (): Promise<unknown> =>
+      cluster.sql(`select sum(avail)::int as bytes from pg_freespace('holes')`);
+    const before = await free();
+    assert.notDeepEqual(before, [{ bytes: 0 }]);
+    await cluster.sql('checkpoint');
+    await twins.ends['a crash']!();
+    assert.deepEqual(await free(), before);
+  });
+
   it('stay empty after a crash in a database that is not used until the next stop', async () => {
     await twins.both(insert(2000, 1));
     await twins.ends['a restart']!();
@@ -146,6 +196,24 @@ describe('unlogged relations', function () {
     );
     await twins.run('branch', 'delete', 'seeded');
     await twins.assertEqual('the copies');
+  });
+
+  it('are named by a point-in-time compute, and by the branches of the library', async () => {
+    const { cluster } = twins;
+    const { at } = (await cluster.sql('select pg_current_wal_flush_lsn()::text as at'))[0]!;
+    const { stderr } = await twins.run('compute', 'start', 'then', '--as-of', at as string);
+    assert.match(stderr, /unlogged tables and sequences cannot be read here: .*postgres\.public\.item,/);
+    await twins.run('compute', 'stop', 'then');
+
+    const named = /unlogged tables and sequences are empty .*postgres\.public\.item,/;
+    await using library = await openCluster(cluster.layout.root);
+    const warned = once(process, 'warning') as Promise<[Error]>;
+    const branch = await library.createBranch();
+    assert.match(branch.notice.join(), named);
+    assert.match((await warned)[0].message, named);
+    await twins.both('create unlogged table added ()');
+    await branch.reset();
+    assert.match(branch.notice.join(), /postgres\.public\.added/);
   });
 
   it('make a stop wait for storage, and say so', async () => {

@@ -5,8 +5,11 @@ import { endDaemon } from './daemon-process.js';
 import { clusterLayout } from '../directory/layout.js';
 import type { StartHooks } from '../directory/lock.js';
 import { startCluster, type Started, type StartOptions } from './start.js';
-import { computeDaemonName, storageDaemonName, runningPid } from '../directory/running.js';
+import { computeDaemonName, storageDaemonName, runningPid, runningProcess } from '../directory/running.js';
 import { Cluster } from '../records/cluster.js';
+import { ignoring } from '../../base/errors.js';
+import { controlSocketPath } from '../../compute/control/status.js';
+import { storesUnlogged, untilComputeGone } from './stop-progress.js';
 
 const ROUND_MS = 50;
 const COMPUTE_STOP_MS = 3000;
@@ -82,8 +85,20 @@ async function endAllBut(root: string, kept: readonly string[]): Promise<void> {
     // nodes are gone.
     const isCompute = name.startsWith('compute');
     const hasEnded = await endDaemon(run, name, 'SIGTERM', isCompute ? COMPUTE_STOP_MS : END_TIMEOUT_MS);
-    if (isCompute && !hasEnded) await endDaemon(run, name, 'SIGKILL', END_TIMEOUT_MS);
+    if (!isCompute || hasEnded) continue;
+    await whileUnloggedAreStored(root, name);
+    await endDaemon(run, name, 'SIGKILL', END_TIMEOUT_MS);
   }
+}
+
+/** Waits for as long as the stop of this daemon makes progress with its unlogged relations. */
+async function whileUnloggedAreStored(root: string, name: string): Promise<void> {
+  const { socketDir } = Cluster.use(root, ({ manifest }) => manifest.volume);
+  const socket = controlSocketPath(socketDir, name.slice(computeDaemonName('').length));
+  const daemon = runningProcess(clusterLayout(root).run, name);
+  if (daemon === null || !(await storesUnlogged(socket))) return;
+  const patience = { timeoutMs: END_TIMEOUT_MS, progress: (): void => undefined };
+  await untilComputeGone(daemon, socket, patience).catch(ignoring('CLUSTER_TIMEOUT'));
 }
 
 /** Returns the names of the cluster's running daemons, computes first. */

@@ -94,6 +94,7 @@ export function statusReport(context: RunContext, present: Present | PresentPoin
       evictedByDefault: cache?.counters.blocksByDefault ?? 0,
     },
     cache: (parts ?? replica?.parts)?.warmer.status ?? null,
+    ...(context.finishesStart && { unlogged: { storedBytes: 0, totalBytes: 0 } }),
     ...(primary?.unloggedProgress && { unlogged: primary.unloggedProgress }),
     ...(borrower && (parts || borrower.status.lenders.length > 0) && { borrowing: borrower.status }),
     storage: links.endpoints.map(({ id }) => {

@@ -16,7 +16,7 @@ import { isIdleTime } from '../config.js';
 import type { PromotionTerms } from '../follow/mode-change.js';
 import type { Inventory } from '../../postgres/inventory.js';
 import type { TraceService } from '../trace/trace-service.js';
-import type { Activity, ComputeStatus } from './status.js';
+import type { Activity, ComputeStatus, StorageNeed } from './status.js';
 
 export interface Controlled {
   status(): ComputeStatus;
@@ -33,6 +33,8 @@ export interface Controlled {
   handOver(successor: string): Promise<void>;
   /** Announces that its host is about to stop: see Lifecycle.isLeaving. Absent from point-in-time computes. */
   leave?(): void;
+  /** Absent from point-in-time computes. */
+  storageNeed?(): Promise<StorageNeed>;
   /** Switches to the branch that is main now, if that has changed. Does not wait for the switch. */
   checkMain(): Promise<void>;
   /** Deletes a removed compute from this host's roster. Absent from point-in-time computes. */
@@ -92,7 +94,7 @@ const SOCKET_CHECK_MS = 1000;
 
 /**
  * The daemon's HTTP server. The control socket, which is protected by its directory's mode of 0700, serves
- * GET /status, /activity, /source, /hot-blocks?ms=, /inventory?major=&locale=, POST /suspend, /suspend-after?ms=, /stop?mode=, /reload?from=LSN,
+ * GET /status, /activity, /storage-need, /source, /hot-blocks?ms=, /inventory?major=&locale=, POST /suspend, /suspend-after?ms=, /stop?mode=, /reload?from=LSN,
  * /promote, /handover?to=, /leave, /follow, /sequences?ms=, /write-buffers?ms=, /lend?volume=&point=LSN&prepare, /forget?name=, /destinations?to=, /source/restart, /source/forget,
  * /source/promote?force&after=LSN&slot, /source/check, /source/demote, /logical/verify?ms=, /logical/align?ms=, /logical/compare?ms=&missing, /logical/promote?ms=&force&missing, /trace/start?sample=&limit=, /trace/take?id=, /trace/stop?id=. Both the socket and an optional TCP port serve GET /metrics
  * and /healthz.
@@ -253,6 +255,8 @@ export class ControlServer {
       this.daemon.leave();
       return json(200, { leaving: true });
     }
+    if (route === 'GET /storage-need' && this.daemon.storageNeed)
+      return json(200, { need: await this.daemon.storageNeed() });
     if (route === 'POST /follow') {
       await this.daemon.checkMain();
       return json(200, { following: true });

@@ -162,3 +162,9 @@ export function fitsSocketPaths(socketDir: string, computeName: string = LONGEST
   // No other socket in the directory has a longer name.
   return Buffer.byteLength(controlSocketPath(socketDir, computeName)) <= ADDRESS_BYTES_MAX;
 }
+
+/**
+ * Why a compute needs the storage nodes of hosts that are stopping. stop: it is a primary that is stopping too, or whose
+ * host is. unlogged: it is a primary that has unlogged relations, or may have.
+ */
+export type StorageNeed = 'none' | 'unlogged' | 'stop';

@@ -68,13 +68,15 @@ export interface SlotChange {
 }
 
 /**
- * A primary's replication slots. The first three methods return the main data of WAL records, which the library
+ * A primary's replication slots. The first four methods return the main data of WAL records, which the library
  * writes.
  */
 export interface SlotSource {
   change(change: SlotChange): Promise<Buffer[]>;
   unlogged(): Promise<Buffer[]>;
   checkpoint(content: Buffer): Promise<Buffer[]>;
+  /** The blocks that were written without WAL, and are not logged yet. */
+  writtenBlocks(which: 'init forks' | 'all'): Promise<Buffer[]>;
   /** Puts an absent WAL segment into pg_wal. Throws LOG_GONE. */
   fetchSegment(name: string): Promise<void>;
 }
@@ -145,7 +147,16 @@ export const READ_BUCKETS_SECONDS = [
   Infinity,
 ];
 
-const SLOT = { save: 1, saveAtShutdown: 2, drop: 3, mappings: 4, dropAtShutdown: 5, checkpoint: 6 } as const;
+const SLOT = {
+  save: 1,
+  saveAtShutdown: 2,
+  drop: 3,
+  mappings: 4,
+  dropAtShutdown: 5,
+  checkpoint: 6,
+  initForks: 7,
+  writtenBlocks: 8,
+} as const;
 /** A reply flag: the pages are only for the reader, and must not be cached. */
 const PASS = 1;
 /** The flag of an error whose message PostgreSQL is to show to the session. */
@@ -421,7 +432,7 @@ export class PageAgent {
 
   private async forSlots({ op, name, first: action, content }: Request): Promise<Buffer[]> {
     const { slots } = this.options;
-    if (!slots || (op === OP.slot && (action < SLOT.save || action > SLOT.checkpoint)))
+    if (!slots || (op === OP.slot && (action < SLOT.save || action > SLOT.writtenBlocks)))
       throw new DbError('COMPUTE_AGENT_REQUEST', `this compute keeps no replication slot "${name}"`);
     if (op === OP.segment) return slots.fetchSegment(name).then(() => []);
     const change = {
@@ -433,7 +444,9 @@ export class PageAgent {
       ? slots.unlogged()
       : action === SLOT.checkpoint
         ? slots.checkpoint(content)
-        : slots.change(change));
+        : action >= SLOT.initForks
+          ? slots.writtenBlocks(action === SLOT.initForks ? 'init forks' : 'all')
+          : slots.change(change));
     return records.flatMap((record) => [Buffer.from(Uint32Array.of(record.length).buffer), record]);
   }
 

@@ -3,6 +3,7 @@ import { writeFileSync } from 'node:fs';
 import { removeFile } from '../../base/absent-files.js';
 import { errorMessage, type DbError } from '../../base/errors.js';
 import { handOver } from './hand-over.js';
+import type { StopSignals } from './late-stop.js';
 import { PostgresRun } from '../run/postgres-run.js';
 import type { StopMode } from '../../postgres/process.js';
 import { logExactSequences } from './running-sequences.js';
@@ -31,8 +32,8 @@ export class PrimaryRun extends PostgresRun {
   private readonly immediate = new AbortController();
   /** Set for a demotion. No WAL sender delivers what a stop appends, so a follower would lack it. */
   endsAtCheckpoint = false;
-  /** Set for a switchover, which must be quick. As on a promoted standby, unlogged relations are empty afterwards. */
-  hasSuccessor = false;
+  /** Set for a switchover that must be quick. As on a promoted standby, unlogged relations are empty afterwards. */
+  skipsUnlogged = false;
   /** The stop is to store unlogged relations, and so waits for a write quorum. */
   private storesUnlogged = false;
   protected override readonly finishesShutdown = true;
@@ -46,15 +47,15 @@ export class PrimaryRun extends PostgresRun {
     else parts.writer.once('fenced', (err) => void this.abandon(err));
   }
 
-  /** `stop` cancels the start. Throws as startPrimaryRun. */
-  static async start(context: RunContext, stop?: AbortSignal): Promise<PrimaryRun> {
+  /** Throws as startPrimaryRun. */
+  static async start(context: RunContext, stops: StopSignals): Promise<PrimaryRun> {
     let run: PrimaryRun | null = null;
     // A PostgreSQL that is shutting down refuses a new stream, so its waiting commits would never finish.
     const onStreamLost = (err: DbError): void => {
       if (run?.stopping) run.hurry(err.message);
       else void run?.abandon(err);
     };
-    const parts = await startPrimaryRun(context, onStreamLost, stop);
+    const parts = await startPrimaryRun(context, onStreamLost, stops);
     run = new PrimaryRun(context, parts);
     return run;
   }
@@ -126,7 +127,7 @@ export class PrimaryRun extends PostgresRun {
         return null;
       });
     const findUnlogged = async (): Promise<void> => {
-      this.storesUnlogged ||= !this.hasSuccessor && !this.endsAtCheckpoint && (await unlogged.exist());
+      this.storesUnlogged ||= !this.skipsUnlogged && !this.endsAtCheckpoint && (await unlogged.exist());
       // This is what the command finds if the daemon is killed from now on.
       if (this.storesUnlogged) this.tellCommand(CUT_SHORT);
     };

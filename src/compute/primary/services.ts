@@ -88,7 +88,7 @@ export async function startPageServices(context: RunContext, start: PreparedStar
   const agent = await startAgent(
     context,
     dirs,
-    { source: cache ?? source, directories, slots: slotSource(slots, oldLog), loans: borrower },
+    { source: cache ?? source, directories, slots: slotSource(slots, oldLog, () => blocks), loans: borrower },
     onFailure,
   );
 
@@ -107,11 +107,12 @@ export async function startPageServices(context: RunContext, start: PreparedStar
   return { source, agent, cache, blocks, oldLog, borrower };
 }
 
-/** Starts PostgreSQL and the stream of its WAL, then the services that need sessions. */
+/** Starts PostgreSQL and the stream of its WAL, then the services that need sessions. `lateStop` cancels all but the first. */
 export async function startServer(
   context: RunContext,
   start: PreparedStart,
   { source, agent, cache, blocks, oldLog }: PageServices,
+  lateStop: AbortSignal,
   onStreamLost: (err: DbError) => void,
 ): Promise<ServerServices> {
   const { config, log } = context;
@@ -148,10 +149,10 @@ export async function startServer(
     onStreamLost,
   );
   onFailure(() => shipper.close());
-  await untilStopped(shipper.start(state.systemIdentifier), stop);
+  await untilStopped(shipper.start(state.systemIdentifier), lateStop);
   // The writer may have been fenced before the run had a listener.
   if (writer.fencedBy) throw writer.fencedBy;
-  await untilStopped(files.start(contents.frame.files, edited), stop);
+  await untilStopped(files.start(contents.frame.files, edited), lateStop);
   blocks.start();
   const sessions = new VolumeSessions(server);
   const stored = { keeper: slots, oldLog, segmentSize: state.segmentSize, raised };
@@ -162,11 +163,12 @@ export async function startServer(
   return { postgres, shipper, bulkLoadLimit, streamLimit, gate, slotWatch };
 }
 
-function slotSource(slots: SlotKeeper, oldLog: OldLog): SlotSource {
+function slotSource(slots: SlotKeeper, oldLog: OldLog, blocks: () => UnloggedBlocks): SlotSource {
   return {
     change: (change) => slots.change(change),
     unlogged: () => slots.unlogged(),
     checkpoint: (content) => slots.checkpoint(content),
+    writtenBlocks: (which) => blocks().records(which),
     fetchSegment: (name) => oldLog.fetch(name),
   };
 }

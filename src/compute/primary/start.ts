@@ -18,6 +18,7 @@ import type { VolumeWriter } from '../shipping/volume-writer.js';
 import type { SlotKeeper } from '../slots/slot-keeper.js';
 import type { RunContext } from '../run/context.js';
 import { prepareDataDir } from './data-dir.js';
+import { LateStop, type StopSignals } from './late-stop.js';
 import { guardMinorRelease } from './minor-release.js';
 import { markIfFollowing } from './read-only.js';
 import { recover } from './recovery.js';
@@ -44,13 +45,14 @@ export interface RunParts extends PageServices, ServerServices {
 /**
  * Runs recovery, makes the data directory, and starts the services. Throws QUORUM_LOST, EPOCH_*, COMPUTE_*,
  * and then leaves nothing running. `onStreamLost` is called if PostgreSQL runs but its WAL can no longer be
- * read. `stop` cancels the start (COMPUTE_STOPPED).
+ * read. `stops` cancel the start (COMPUTE_STOPPED), but see LateStop.
  */
 export async function startPrimaryRun(
   context: RunContext,
   onStreamLost: (err: DbError) => void,
-  stop?: AbortSignal,
+  stops: StopSignals,
 ): Promise<RunParts> {
+  const stop = stops.any;
   const { config, log } = context;
   const begun = performance.now();
   return undoing(context, async (onFailure) => {
@@ -63,19 +65,26 @@ export async function startPrimaryRun(
     const checkRelease = await onDisk(context, () => guardMinorRelease(context, dataDir.dirs, volumeFiles));
     const start = { ...recovery, ...dataDir, onFailure, stop };
     const pages = await startPageServices(context, start);
-    const server = await startServer(context, start, pages, onStreamLost);
-    await untilStopped(checkRelease(), stop);
-    await pages.borrower?.begun;
-
     const { core, lease, writer } = recovery.epoch;
     const { point, recoveryLsn } = recovery.beginning;
     const { dirs, directories, files, slots, warmer, resets, afterResets } = dataDir;
-    if (afterResets) await untilStopped(files.storeBegun(ALTERED_FILE, afterResets), stop);
-    if (dataDir.afterLimits) await untilStopped(files.storeBegun(MAIN_FILE, dataDir.afterLimits), stop);
+    const unlogged = new UnloggedRelations(dirs, point.state, dataDir.stored);
+    using late = new LateStop(context, stops, unlogged);
+    writer.once('fenced', () => late.cannotFinish());
+    const onLost = (err: DbError): void => {
+      late.cannotFinish();
+      onStreamLost(err);
+    };
+    const server = await startServer(context, start, pages, late.signal, onLost);
+    await untilStopped(checkRelease(), late.signal);
+    await pages.borrower?.begun;
+
+    if (afterResets) await untilStopped(files.storeBegun(ALTERED_FILE, afterResets), late.signal);
+    if (dataDir.afterLimits)
+      await untilStopped(files.storeBegun(MAIN_FILE, dataDir.afterLimits), late.signal);
     if (config.resetsFile !== null) forgetResets(config.resetsFile, resets);
     // This comes last, so that a start which fails leaves the unlogged relations for the next one.
-    if (dataDir.stored) await outdateUnlogged(context, stop);
-    const unlogged = new UnloggedRelations(dirs, point.state, dataDir.stored);
+    if (dataDir.stored) await outdateUnlogged(context, late.signal);
     const { agent, cache, source } = pages;
     const beforePrewarm = (): Promise<void> => source.savePrefetchList();
     warmer.saw(recoveryLsn, core.history);
@@ -100,7 +109,7 @@ export async function startPrimaryRun(
 }
 
 /** From now on, a crash empties the unlogged relations. */
-async function outdateUnlogged({ config, log, secret }: RunContext, stop?: AbortSignal): Promise<void> {
+async function outdateUnlogged({ config, log, secret }: RunContext, stop: AbortSignal): Promise<void> {
   const sessions = new VolumeSessions({ ...config, log });
   const message = encodeFileMessage(secret, UNLOGGED_FILE, Buffer.alloc(0));
   await untilStopped(sessions.logMessage(FILE_MESSAGE_PREFIX, message), stop).finally(() => sessions.close());

@@ -2,7 +2,8 @@
  * Stores in the volume the blocks that PostgreSQL changes without logging them: free space maps, without
  * which tables grow after each start, and the init forks of some extensions' index types. PostgreSQL writes
  * them to its files mostly at checkpoints. The page-in library records each write (pagein/PROTOCOL.md), and
- * the written blocks go into the WAL as messages for storage (engine/pages/effects/blocks.ts).
+ * the written blocks go into the WAL as messages for storage (engine/pages/effects/blocks.ts). The library asks
+ * for them at commits and checkpoints (preload/wal/init-forks.h). In between, a session logs the free space maps.
  */
 import { chownSync, linkSync, promises as fs, renameSync, statSync, writeFileSync } from 'node:fs';
 import path from 'node:path';
@@ -16,6 +17,7 @@ import {
   encodeBlocksMessage,
   type UnloggedBlock,
 } from '../../engine/pages/effects/blocks.js';
+import { encodeLogicalMessage } from '../../engine/wal/writer.js';
 import { everyTick, type Cancel } from '../../base/time/clock.js';
 import { parseDataPath } from '../pagein/page-path.js';
 import type { FileOwner } from '../pagein/files.js';
@@ -41,6 +43,15 @@ interface Message {
   readonly content: Buffer;
 }
 
+/** Some blocks of a file. */
+interface Taken {
+  readonly file: string;
+  readonly numbers: readonly number[];
+}
+
+const isInitFork = (file: string): boolean => file.includes('_init');
+const ZEROS = Buffer.alloc(BLCKSZ);
+
 export class UnloggedBlocks {
   /** By file, the blocks that were written since they were last logged. */
   private readonly written = new Map<string, Set<number>>();
@@ -50,6 +61,7 @@ export class UnloggedBlocks {
   private readonly writtenFile: string;
   private stopChecks: Cancel | null = null;
   private work: Promise<void> = Promise.resolve();
+  private taking: Promise<unknown> = Promise.resolve();
   private seenBytes = 0;
   private seenSince = 0;
   private notBefore = 0;
@@ -85,22 +97,38 @@ export class UnloggedBlocks {
    * Yields the written blocks that are not in the WAL yet, as messages. Each counts as logged when the next
    * one is requested. A block that keeps changing is yielded again.
    */
-  async *messages(): AsyncGenerator<Message> {
+  async *messages(isWanted: (file: string) => boolean = () => true): AsyncGenerator<Message> {
     await this.takeWritten();
-    const { secret } = this.options;
     for (;;) {
-      const taken = this.next();
+      const taken = this.next(isWanted);
       if (taken.length === 0) return;
       let logged = false;
       try {
-        const blocks: UnloggedBlock[] = [];
-        for (const { file, numbers } of taken) blocks.push(...(await this.read(file, numbers)));
-        if (blocks.length > 0)
-          yield { prefix: BLOCKS_MESSAGE_PREFIX, content: await encodeBlocksMessage(secret, blocks) };
+        const message = await this.messageOf(taken);
+        if (message) yield message;
         logged = true;
       } finally {
         if (!logged) for (const { file, numbers } of taken) this.add(file, numbers);
       }
+    }
+  }
+
+  /** Returns written blocks as the main data of records. They count as logged, unless it throws. */
+  async records(which: 'init forks' | 'all'): Promise<Buffer[]> {
+    await this.takeWritten();
+    const isWanted = which === 'all' ? (): boolean => true : isInitFork;
+    const parts: Taken[][] = [];
+    for (let taken = this.next(isWanted); taken.length > 0; taken = this.next(isWanted)) parts.push(taken);
+    try {
+      const records: Buffer[] = [];
+      for (const taken of parts) {
+        const message = await this.messageOf(taken);
+        if (message) records.push(encodeLogicalMessage(message));
+      }
+      return records;
+    } catch (err) {
+      for (const { file, numbers } of parts.flat()) this.add(file, numbers);
+      throw err;
     }
   }
 
@@ -114,7 +142,7 @@ export class UnloggedBlocks {
     // The run is about to end if the file cannot be reached (run/file-watch.ts).
     const size = unlessAbsentNow(() => statSync(this.writtenFile).size, 0, 'EACCES', 'ENOTDIR');
     const now = performance.now();
-    if ((size === 0 && this.written.size === 0) || now < this.notBefore) return;
+    if ((size === 0 && this.written.keys().every(isInitFork)) || now < this.notBefore) return;
     if (this.seenBytes === 0) this.seenSince = now;
     const gathering = size !== this.seenBytes && now - this.seenSince < GATHER_MS;
     this.seenBytes = size;
@@ -125,7 +153,8 @@ export class UnloggedBlocks {
 
   private async store(): Promise<void> {
     try {
-      for await (const { prefix, content } of this.messages())
+      // A session's message could reach the WAL after a newer one of the library's, which only a map survives.
+      for await (const { prefix, content } of this.messages((file) => !isInitFork(file)))
         await this.sessions.logMessage(prefix, content);
     } catch (err) {
       this.notBefore = performance.now() + GATHER_MS;
@@ -135,10 +164,11 @@ export class UnloggedBlocks {
   }
 
   /** Takes as many written blocks as one message can hold. */
-  private next(): { file: string; numbers: number[] }[] {
-    const taken: { file: string; numbers: number[] }[] = [];
+  private next(isWanted: (file: string) => boolean): Taken[] {
+    const taken: Taken[] = [];
     let left = BLOCKS_PER_MESSAGE;
     for (const [file, all] of this.written) {
+      if (!isWanted(file)) continue;
       const numbers = [...all].slice(0, left);
       for (const number of numbers) all.delete(number);
       if (all.size === 0) this.written.delete(file);
@@ -147,6 +177,13 @@ export class UnloggedBlocks {
       if (left === 0) break;
     }
     return taken;
+  }
+
+  private async messageOf(taken: readonly Taken[]): Promise<Message | null> {
+    const blocks: UnloggedBlock[] = [];
+    for (const { file, numbers } of taken) blocks.push(...(await this.read(file, numbers)));
+    if (blocks.length === 0) return null;
+    return { prefix: BLOCKS_MESSAGE_PREFIX, content: await encodeBlocksMessage(this.options.secret, blocks) };
   }
 
   /** Reads the blocks as they are now, omitting those of a file that has been removed or truncated. */
@@ -161,6 +198,8 @@ export class UnloggedBlocks {
       for (const number of numbers) {
         const page = Buffer.allocUnsafeSlow(BLCKSZ);
         const { bytesRead } = await handle.read(page, 0, BLCKSZ, number * BLCKSZ);
+        // An init fork is extended with zeros, which must not replace the page that the WAL already has.
+        if (isInitFork(file) && page.equals(ZEROS)) continue;
         if (bytesRead === BLCKSZ) blocks.push({ rel, fork, blkno: firstBlock + number, page });
       }
     } finally {
@@ -169,8 +208,15 @@ export class UnloggedBlocks {
     return blocks;
   }
 
+  /** Returns when all writes so far are known, also those that another caller is reading. */
+  private takeWritten(): Promise<void> {
+    const done = this.taking.then(() => this.replaceList());
+    this.taking = done.catch(() => undefined); // the caller gets the rejection
+    return done;
+  }
+
   /** Atomically replaces the list of writes with an empty file, and reads it. */
-  private async takeWritten(): Promise<void> {
+  private async replaceList(): Promise<void> {
     if (statSync(this.writtenFile).size === 0) return;
     const [taken, next] = [`${this.writtenFile}.taken`, `${this.writtenFile}.next`];
     await fs.rm(taken, { force: true });

@@ -6,6 +6,7 @@ import { IsolationWatch } from '../failover/isolation.js';
 import type { LogicalFollower } from '../logical/follower.js';
 import type { StopMode } from '../../postgres/process.js';
 import { PrimaryDuties } from '../primary/duties.js';
+import type { StopSignals } from '../primary/late-stop.js';
 import { PrimaryRun } from '../primary/run.js';
 import type { AfterStop, RoleRun, RunOwner } from './role-run.js';
 
@@ -17,8 +18,8 @@ export class PrimaryRole implements RoleRun {
   ) {}
 
   /** Throws as PrimaryRun.start(). */
-  static async start(owner: RunOwner, stop: AbortSignal): Promise<PrimaryRole> {
-    const primary = await PrimaryRun.start(owner.context, stop);
+  static async start(owner: RunOwner, stops: StopSignals): Promise<PrimaryRole> {
+    const primary = await PrimaryRun.start(owner.context, stops);
     const { logical, dirs, bulkLoadLimit } = primary.parts;
     if (logical === null) return new PrimaryRole(owner, primary, null);
     try {
@@ -62,10 +63,11 @@ export class PrimaryRole implements RoleRun {
     return this.primary.parts.writer.commitLsn;
   }
 
-  stop(mode: StopMode, { hasNextRun, hasSuccessor, isDemotion }: AfterStop): Promise<void> {
+  stop(mode: StopMode, { hasNextRun, skipsUnlogged, isDemotion }: AfterStop): Promise<void> {
     void this.closeLogical();
     if (hasNextRun) this.primary.parts.warmer.expectNextRun();
-    if (hasSuccessor) this.primary.hasSuccessor = true;
+    // A stop may overtake a switchover.
+    if (skipsUnlogged !== undefined) this.primary.skipsUnlogged = skipsUnlogged;
     if (isDemotion) this.primary.endsAtCheckpoint = true;
     return this.primary.stop(mode);
   }

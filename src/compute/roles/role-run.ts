@@ -21,8 +21,8 @@ export interface RunOwner {
 export interface AfterStop {
   /** The same daemon starts PostgreSQL again. */
   readonly hasNextRun?: boolean;
-  /** Another compute becomes the primary. */
-  readonly hasSuccessor?: boolean;
+  /** Another compute becomes the primary as soon as possible, without the rows of unlogged relations. */
+  readonly skipsUnlogged?: boolean;
   /** The volume will follow another server. */
   readonly isDemotion?: boolean;
 }

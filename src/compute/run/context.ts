@@ -36,6 +36,8 @@ export interface RunContext {
   hasActivator: boolean;
   /** The last run has ended because it lost files, so the next start adopts none of the others. */
   hasLostFiles?: boolean;
+  /** A stop waits for the end of a primary's start, in order to store its unlogged relations. */
+  finishesStart?: boolean;
 }
 
 interface VoterContext {

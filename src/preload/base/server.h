@@ -132,6 +132,8 @@ struct server {
     void (*on_shmem_exit)(void (*callback)(int code, uintptr_t arg), uintptr_t arg);
     void (*MarkBufferDirty)(int buffer);
     bool (*ReadRecentBuffer)(struct locator relation, int fork, uint32_t block, int buffer);
+    int (*ReadBufferWithoutRelcache)(struct locator relation, int fork, uint32_t block, int mode,
+                                     void *strategy, bool is_permanent);
     void (*LockBuffer)(int buffer, int mode);
     void (*FlushOneBuffer)(int buffer);
     void (*UnlockReleaseBuffer)(int buffer);

@@ -28,6 +28,7 @@
 #include "../files/stamped.h"
 #include "../files/written.h"
 #include "../wal/bulk-load-limit.h"
+#include "../wal/init-forks.h"
 #include "../wal/segments.h"
 #include "../wal/senders.h"
 #include "../wal/slots.h"
@@ -101,6 +102,7 @@ static int open_as(int dir_fd, const char *path, int flags, mode_t mode, struct 
     if (track(fd, rel, flags) < 0 || ((flags & O_TRUNC) && ftruncate(fd, 0) < 0)) return refuse(fd);
     written_opened(fd, rel);
     if (is_new) copy_created(fd);
+    if (is_new) init_forks_created(rel);
     return fd;
 }
 

@@ -20,6 +20,7 @@
 #include "../base/real.h"
 #include "../files/databases.h"
 #include "../files/late.h"
+#include "../wal/init-forks.h"
 #include "../wal/slots.h"
 #include "names.h"
 #include "refusals.h"
@@ -62,6 +63,7 @@ DIR *opendir(const char *path)
 {
     ready();
     slots_listing(path);
+    init_forks_listing(path);
     refuse_masked_backup();
     struct listing *found = NULL;
     if (check_directory(path) < 0 || record_pending(path, &found) < 0) return NULL;

@@ -34,6 +34,7 @@
 #include "../wal/bulk-load-limit.h"
 #include "../wal/commits.h"
 #include "../wal/flushes.h"
+#include "../wal/init-forks.h"
 #include "../wal/messages.h"
 #include "../wal/positions.h"
 #include "../wal/posting-splits.h"
@@ -143,6 +144,7 @@ static void join(void)
         complain("could not start the limit on bulk loads: %s", failure);
         _exit(1);
     }
+    init_forks_join();
     if (slots_join() < 0 || flushes_join() < 0 || posting_splits_join() < 0) {
         complain("could not start: PostgreSQL's table of built-in functions cannot be changed: %s",
                  strerror(errno));

@@ -136,6 +136,13 @@ static int log_change(uint32_t action, const char *name, const char *state, uint
     return 0;
 }
 
+int slots_log(uint32_t action, char *why, size_t why_size)
+{
+    int shutdown = is_shutdown();
+    if (shutdown < 0) snprintf(why, why_size, "could not read pg_control: %s", strerror(errno));
+    return shutdown == 0 ? log_change(action, "", "", 0, why, why_size) : shutdown > 0 ? 0 : -1;
+}
+
 bool slots_concern(const char *from, const char *to)
 {
     char name[NAME_DATA_SIZE];

@@ -8,11 +8,19 @@
 #define OPENAURORA_PAGEIN_SLOTS_H
 
 #include <stdbool.h>
+#include <stddef.h>
+#include <stdint.h>
 
 #pragma GCC visibility push(hidden)
 
 /* 0, or -1 with errno. */
 int slots_join(void);
+
+/*
+ * Logs the records with which the agent answers an action that names no slot. During a shutdown checkpoint it
+ * does nothing, and the daemon appends them afterwards. 0, or -1 with the reason in `why`.
+ */
+int slots_log(uint32_t action, char *why, size_t why_size);
 
 /* Whether a rename saves, creates or drops a slot that is stored in the volume. */
 bool slots_concern(const char *from, const char *to);

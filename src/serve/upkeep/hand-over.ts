@@ -37,6 +37,7 @@ async function handOver(host: HostComputes, enough: AbortSignal, say: Say): Prom
   // Without the source, a replica that took over from a follower would end the following.
   await leave(host, (status) => !status.follow);
   const patientUntilMs = (await untilStopped(wake(host), enough)) ? performance.now() + WAKING_MS : 0;
+  if (patientUntilMs > 0) await leave(host, (status) => !status.follow);
   let asked: string | null = null;
   let refusal = '';
   for (; ; await untilStopped(sleep(POLL_MS), enough)) {
