@@ -1,7 +1,8 @@
 /**
  * npm run test:long -- rolling: a rolling restart of three hosts that run `aurora serve` (network namespaces; root,
  * iproute2), while a client writes through each gateway. The waits
- * are compared with those for PROMOTIONS (3) runs of `aurora promote` on the same cluster. Prints Markdown.
+ * are compared with those for PROMOTIONS (3) runs of `aurora promote` on the same cluster. Then all hosts are stopped together,
+ * which must keep an unlogged table. Prints Markdown.
  */
 import assert from 'node:assert/strict';
 import { setTimeout as sleep } from 'node:timers/promises';

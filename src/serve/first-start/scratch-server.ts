@@ -20,8 +20,12 @@ const PG_CTL_SECONDS = '3600';
 const LAST_LINES = 5;
 /** A server that a script has restarted keeps the script's output open. */
 const OUTPUT_MS = 1000;
-/** Ends the server and removes its files if the standard input closes without a line, as it does however we die. */
-const GUARD = 'read -r _ || { "$1" stop -D "$2" -m immediate; rm -rf "$3"; }';
+/**
+ * Ends the server and removes its files if the standard input closes without a line, as it does however we die. pg_ctl
+ * would signal any process that has got the pid of a killed server, so the guard checks its working directory.
+ */
+const GUARD = `read -r _ || {
+  read -r pid <"$2/postmaster.pid" && [ "/proc/$pid/cwd" -ef "$2" ] && "$1" stop -D "$2" -m immediate; rm -rf "$3"; }`;
 
 /** These would lead a script to another server, whatever PGHOST says. */
 const ELSEWHERE = { PGHOSTADDR: undefined, PGSERVICE: undefined };
