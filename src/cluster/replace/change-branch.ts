@@ -37,6 +37,8 @@ export interface BranchChange {
   /** `made` comes from the branch itself, or from one of its former states. */
   readonly isOwnHistory: boolean;
   readonly onDirectory: OnDirectory | undefined;
+  /** See TakeOverOptions. */
+  readonly lacksUnlogged?: boolean;
 }
 
 /** Returns the branch's new entry, whether its server ran, and the lines that it has reported. The caller holds the locks for changes and for resets. */
@@ -52,11 +54,15 @@ export function changeBranch(
 async function takePlace(
   context: Context,
   journal: Journal,
-  { old, made, aside, keepsPreviousState, isOwnHistory, onDirectory }: BranchChange,
+  { old, made, aside, keepsPreviousState, isOwnHistory, onDirectory, lacksUnlogged }: BranchChange,
 ): Promise<{ entry: Branch; ran: boolean; notice: readonly string[] }> {
   const { root: home, progress } = context;
   const oldRoot = branchDirectory(context.layout, old.volumeId);
-  const { notice } = await takeOver(context, { next: made.branch, replacedId: old.volumeId });
+  const { notice } = await takeOver(context, {
+    next: made.branch,
+    replacedId: old.volumeId,
+    lacksUnlogged,
+  });
   const script = isOwnHistory && old.initSqlDigest ? storedInitSql(oldRoot, old.initSqlDigest) : null;
   if (script !== null) await storeInitSql(made.root, script);
   await copyComputes(oldRoot, made.root);

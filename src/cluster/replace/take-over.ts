@@ -43,6 +43,8 @@ export interface TakeOverOptions {
   readonly replacedId: string;
   /** It has all that the replaced volume has committed, so its subscriptions and jobs continue. */
   readonly isContinued?: boolean;
+  /** It lacks the rows of its source's unlogged relations, even if the server of its set-up has stored those relations. */
+  readonly lacksUnlogged?: boolean | undefined;
 }
 
 export interface TakenOver {
@@ -69,7 +71,11 @@ export async function takeOver(
   const replaced = await readState(home, replacedId);
   const former = nearestId === null || nearestId === replacedId ? null : await readState(home, nearestId);
   return withWriter(root, timeoutMs, async (nodes, epoch) => {
-    const copy = await readCopy(nodes, epoch.point.lsn, { volumeId: next.volumeId });
+    const copy = await readCopy(
+      nodes,
+      epoch.point.lsn,
+      options.lacksUnlogged ? {} : { volumeId: next.volumeId },
+    );
     const { segmentSize } = copy.state;
     const secret = loadFileSecret(nodes.layout.secret);
     const own = timelineOf(copy.state, copy.files);

@@ -96,8 +96,9 @@ export async function restoreBranch(options: RestoreBranchOptions): Promise<Rest
           assertSameBranch(first, plan);
           await assertUnused(plan.oldRoot);
           const made = prepared ?? (await makeBranch(home, wishesOf(context, plan, temporary, options)));
-          if (options.keepsUnlogged && !prepared) await inheritUnlogged(made, timeoutMs);
-          return exchange(context, journal, plan, made, options);
+          const keepsUnlogged = Boolean(options.keepsUnlogged) && !prepared;
+          if (keepsUnlogged) await inheritUnlogged(made, timeoutMs);
+          return exchange(context, journal, plan, made, { ...options, keepsUnlogged });
         }),
       );
     });
@@ -253,7 +254,15 @@ async function exchange(
   const keepsPreviousState =
     plan.keepsPreviousState ||
     BranchRegistry.use(home, (registry) => registry.sharing(old.volumeId).length > 0);
-  const change = { old, made, aside, keepsPreviousState, isOwnHistory, onDirectory: options.onDirectory };
+  const change = {
+    old,
+    made,
+    aside,
+    keepsPreviousState,
+    isOwnHistory,
+    onDirectory: options.onDirectory,
+    lacksUnlogged: !options.keepsUnlogged,
+  };
   const { entry, ran, notice } = await changeBranch(context, journal, change);
   const branch = BranchRegistry.use(home, ({ volumes }) => shownBranch(volumes, entry));
   return { branch, from: from.name, keptAs: keepsPreviousState ? aside : null, root: made.root, ran, notice };
