@@ -49,7 +49,10 @@ export class LateStop implements Disposable {
   private readonly onStop = (): void => {
     if (this.isLost) return this.cancelling.abort();
     void this.hasUnlogged();
-    this.timer = setTimeout(async () => (await this.hasUnlogged()) || this.cancelling.abort(), FINISH_MS);
+    const cancelUnlessNeeded = async (): Promise<void> => {
+      if (!(await this.hasUnlogged())) this.cancelling.abort();
+    };
+    this.timer = setTimeout(() => void cancelUnlessNeeded(), FINISH_MS);
   };
 
   private async hasUnlogged(): Promise<boolean> {
