@@ -16,7 +16,6 @@
 #include "walgate.h"
 
 #define IO_ERROR "58030"
-#define DEFAULT_TABLESPACE 1663
 #define INIT_FORK 3
 #define READ_NORMAL 0
 
