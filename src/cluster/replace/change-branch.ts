@@ -37,14 +37,16 @@ export interface BranchChange {
   /** `made` comes from the branch itself, or from one of its former states. */
   readonly isOwnHistory: boolean;
   readonly onDirectory: OnDirectory | undefined;
+  /** See TakeOverOptions. */
+  readonly lacksUnlogged?: boolean;
 }
 
-/** Returns the branch's new entry, and whether its server ran. The caller holds the locks for changes and for resets. */
+/** Returns the branch's new entry, whether its server ran, and the lines that it has reported. The caller holds the locks for changes and for resets. */
 export function changeBranch(
   context: Context,
   journal: Journal,
   change: BranchChange,
-): Promise<{ entry: Branch; ran: boolean }> {
+): Promise<{ entry: Branch; ran: boolean; notice: readonly string[] }> {
   const running = runningDaemons(branchDirectory(context.layout, change.old.volumeId));
   return withSpares(change.made.root, running, () => takePlace(context, journal, change));
 }
@@ -52,11 +54,15 @@ export function changeBranch(
 async function takePlace(
   context: Context,
   journal: Journal,
-  { old, made, aside, keepsPreviousState, isOwnHistory, onDirectory }: BranchChange,
-): Promise<{ entry: Branch; ran: boolean }> {
+  { old, made, aside, keepsPreviousState, isOwnHistory, onDirectory, lacksUnlogged }: BranchChange,
+): Promise<{ entry: Branch; ran: boolean; notice: readonly string[] }> {
   const { root: home, progress } = context;
   const oldRoot = branchDirectory(context.layout, old.volumeId);
-  const { notice } = await takeOver(context, { next: made.branch, replacedId: old.volumeId });
+  const { notice } = await takeOver(context, {
+    next: made.branch,
+    replacedId: old.volumeId,
+    lacksUnlogged,
+  });
   const script = isOwnHistory && old.initSqlDigest ? storedInitSql(oldRoot, old.initSqlDigest) : null;
   if (script !== null) await storeInitSql(made.root, script);
   await copyComputes(oldRoot, made.root);
@@ -109,7 +115,7 @@ async function takePlace(
   for (const line of notice) progress(line);
   const ran = journal.entry.running.length > 0;
   await completeBranchChange(context, journal, onDirectory);
-  return { entry: { ...made.branch, ...takenOver }, ran };
+  return { entry: { ...made.branch, ...takenOver }, ran, notice };
 }
 
 /** The steps after the names are exchanged, which may be repeated. The caller holds the same locks. */

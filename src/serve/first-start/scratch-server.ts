@@ -6,6 +6,7 @@ import path from 'node:path';
 import { createInterface } from 'node:readline';
 import { pipeline } from 'node:stream/promises';
 import type { NewDataDirectory } from '../../cluster/create/create.js';
+import { processOf, signalGroup, signalOrphans } from '../../base/daemon/signals.js';
 import { shellWord } from '../../base/shell-word.js';
 import { credentials } from '../../postgres/install.js';
 import { unlessAbsent } from '../../base/absent-files.js';
@@ -19,8 +20,12 @@ const PG_CTL_SECONDS = '3600';
 const LAST_LINES = 5;
 /** A server that a script has restarted keeps the script's output open. */
 const OUTPUT_MS = 1000;
-/** Ends the server and removes its files if the standard input closes without a line, as it does however we die. */
-const GUARD = 'read -r _ || { "$1" stop -D "$2" -m immediate; rm -rf "$3"; }';
+/**
+ * Ends the server and removes its files if the standard input closes without a line, as it does however we die. pg_ctl
+ * would signal any process that has got the pid of a killed server, so the guard checks its working directory.
+ */
+const GUARD = `read -r _ || {
+  read -r pid <"$2/postmaster.pid" && [ "/proc/$pid/cwd" -ef "$2" ] && "$1" stop -D "$2" -m immediate; rm -rf "$3"; }`;
 
 /** These would lead a script to another server, whatever PGHOST says. */
 const ELSEWHERE = { PGHOSTADDR: undefined, PGSERVICE: undefined };
@@ -124,7 +129,8 @@ async function outcomeOf(
       if (stream === child.stderr && last.push(line) > LAST_LINES) last.shift();
     });
   const closed = new Promise((resolve) => child.once('close', resolve));
-  const end = (): void => endGroup(child.pid);
+  const leader = processOf(child.pid);
+  const end = (): void => signalGroup(leader, 'SIGKILL');
   stop?.addEventListener('abort', end);
   // A program may end without reading all of its input. Its status then tells whether that was a failure.
   const fed = pipeline(input, child.stdin).then(
@@ -137,16 +143,8 @@ async function outcomeOf(
     (err: unknown) => `could not run ${child.spawnfile}: ${errnoWords(err)}`,
   );
   stop?.removeEventListener('abort', end);
-  end();
+  if (child.pid !== undefined) signalOrphans(child.pid, 'SIGKILL');
   await orAfter(closed, OUTPUT_MS, null);
   stop?.throwIfAborted();
   return (await fed) ?? (failure && [failure, ...last].join('\n'));
-}
-
-function endGroup(pid: number | undefined): void {
-  try {
-    if (pid !== undefined) process.kill(-pid, 'SIGKILL');
-  } catch (err) {
-    if (!hasErrno(err, 'ESRCH')) throw err;
-  }
 }
