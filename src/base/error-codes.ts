@@ -129,7 +129,7 @@ export const ERROR_CODES = {
     SQL_FAILED: 'An SQL statement or a dump of the schema failed.',
     USAGE: 'The command line has an unknown option, or a missing or invalid argument.',
     USAGE_ADDRESS: 'A network address, or a combination of addresses, is invalid.',
-    USAGE_ANSWER: 'A request for confirmation was not answered.',
+    USAGE_ANSWER: 'A request for confirmation was not answered, or the answer to a prompt is too long.',
     USAGE_API_KEY: 'The variable `AURORA_API_KEY` does not hold an API key.',
     USAGE_API_KEY_NAME: 'The name of the API key is invalid.',
     USAGE_API_REQUEST: 'The request to the API server is invalid.',

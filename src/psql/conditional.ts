@@ -1,4 +1,5 @@
 /** The \if stack. */
+import { NO_PROGRESS, type Progress } from './scan/sql-scanner.js';
 
 /**
  * true/false: the branch being read is (not) executed;
@@ -8,9 +9,9 @@ export type IfState = 'true' | 'false' | 'ignored' | 'else-true' | 'else-false';
 
 interface Level {
   state: IfState;
-  /** Query text and parenthesis depth at the branch's start, to return to when the branch is not taken. */
+  /** The query text and the scanner's progress at the branch's start, to return to when the branch is not taken. */
   queryLength: number;
-  parenDepth: number;
+  progress: Readonly<Progress>;
 }
 
 export class ConditionalStack {
@@ -30,7 +31,7 @@ export class ConditionalStack {
   }
 
   push(state: IfState): void {
-    this.levels.push({ state, queryLength: 0, parenDepth: 0 });
+    this.levels.push({ state, queryLength: 0, progress: NO_PROGRESS });
   }
 
   pop(): void {

@@ -37,13 +37,17 @@ export type ShellStatus = number;
 /** Accepts output until it is closed. */
 export interface Sink {
   write(data: string | Buffer): void;
+  /** Why output was lost, as of the last drained(). All later output is dropped. */
+  readonly failure: Error | null;
   /** Resolves when what was written has gone out far enough to write more. */
   drained(): Promise<void>;
   /** Resolves to the exit status of a command, 0 for a file. */
   close(): Promise<ShellStatus>;
 }
 
+/** Standard output, whose failure ends the process. */
 export class StreamSink implements Sink {
+  readonly failure = null;
   private full = false;
 
   constructor(private readonly stream: Writable) {}
@@ -61,8 +65,9 @@ export class StreamSink implements Sink {
   }
 }
 
-/** A file, written at once so that what other programs see is complete. Throws the system's error. */
+/** A file, written at once so that what other programs see is complete. Throws the system's error if it cannot be opened. */
 export class FileSink implements Sink {
+  failure: Error | null = null;
   private readonly fd: number;
 
   constructor(file: string, mode: 'w' | 'a' = 'w') {
@@ -71,7 +76,11 @@ export class FileSink implements Sink {
 
   write(data: string | Buffer): void {
     const bytes = typeof data === 'string' ? bytesOf(data) : data;
-    for (let at = 0; at < bytes.length;) at += fs.writeSync(this.fd, bytes, at);
+    try {
+      for (let at = 0; at < bytes.length && !this.failure;) at += fs.writeSync(this.fd, bytes, at);
+    } catch (err) {
+      this.failure = err as Error;
+    }
   }
 
   drained(): Promise<void> {
@@ -101,35 +110,36 @@ function shellCommand(command: string): string {
 
 /** A shell command's standard input. */
 export class PipeSink implements Sink {
-  private readonly inner: StreamSink;
+  failure: Error | null = null;
   private readonly ended: Promise<ShellStatus>;
   private readonly stdin: Writable;
-  private failure: Error | null = null;
+  private lastWrite = Promise.resolve();
 
-  /** `unread`: what write() does once the command has stopped reading. A pager may do that, but COPY would lose rows. */
-  constructor(
-    command: string,
-    io: PsqlIo,
-    private readonly unread: 'discard' | 'throw' = 'discard',
-  ) {
+  constructor(command: string, io: PsqlIo) {
     const child = spawn('/bin/sh', ['-c', shellCommand(command)], {
       argv0: 'sh',
       stdio: childStdio(io, 'pipe'),
       env: io.env,
     });
     this.stdin = child.stdin!;
-    this.stdin.on('error', (err) => (this.failure = err));
-    this.inner = new StreamSink(this.stdin);
+    this.stdin.on('error', () => undefined); // the write that failed hears of it too
     this.ended = childStatus(child, io);
   }
 
   write(data: string | Buffer): void {
-    if (!this.stdin.destroyed) this.inner.write(data);
-    else if (this.unread === 'throw') throw this.failure ?? new Error('Broken pipe');
+    if (this.failure) return;
+    this.lastWrite = new Promise((resolve) => {
+      this.stdin.write(typeof data === 'string' ? encodeText(data) : data, (err) => {
+        // Node.js has several errors for a command that has stopped reading, depending on when it did. A write that
+        // the command's exit has cancelled gets none.
+        if (err || this.stdin.destroyed) this.failure ??= new Error('Broken pipe', { cause: err });
+        resolve();
+      });
+    });
   }
 
   drained(): Promise<void> {
-    return this.inner.drained();
+    return this.lastWrite;
   }
 
   close(): Promise<ShellStatus> {

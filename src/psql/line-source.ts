@@ -4,14 +4,23 @@
  */
 import fs from 'node:fs';
 import type { Readable } from 'node:stream';
+import { DbError } from '../base/errors.js';
 import { orAfter } from '../base/time/waiting.js';
 import { encodeText } from '../pgwire/text/text.js';
 
 const CHUNK = 65536;
+const ANSWER_MIB_MAX = 16;
+/** The most that a line of SQL, or a statement, may have: about what a string can hold. Lines of COPY data have no limit. */
+export const STATEMENT_BYTES_MAX = 500 * 1024 * 1024;
+
+/** Whether what nextPart() has returned is the end of its line. */
+export function endsLine(part: Buffer): boolean {
+  return part.at(-1) === 10;
+}
 
 export interface LineSource {
-  /** The next line with its newline (if it has one), null at the end. */
-  next(): Promise<Buffer | null>;
+  /** The next line with its newline (if it has one), null at the end. A long line comes in parts. */
+  nextPart(): Promise<Buffer | null>;
   /** Everything left, in pieces: COPY data. */
   rest(): AsyncIterable<Buffer>;
   close(): void;
@@ -23,22 +32,31 @@ abstract class BufferedLines implements LineSource {
   /** Nothing more will come. */
   isOver = false;
   private filling: Promise<boolean> | null = null;
-  /**
-   * `available` may lie in this one, which has spare capacity after it: a long line is not copied with each
-   * piece.
-   */
-  private backing: Buffer = this.available;
 
   protected abstract read(): Promise<Buffer | null>;
   abstract close(): void;
 
+  /** A whole line, as the answer to a prompt. Throws USAGE_ANSWER beyond the limit. */
   async next(): Promise<Buffer | null> {
+    const parts: Buffer[] = [];
+    let bytes = 0;
+    for (let part = await this.nextPart(); part !== null; part = await this.nextPart()) {
+      bytes += part.length;
+      if (bytes > ANSWER_MIB_MAX * 1024 * 1024)
+        throw new DbError('USAGE_ANSWER', `input line is longer than the limit of ${ANSWER_MIB_MAX} MiB`);
+      parts.push(part);
+      if (endsLine(part)) break;
+    }
+    return bytes === 0 ? null : Buffer.concat(parts);
+  }
+
+  async nextPart(): Promise<Buffer | null> {
     let searched = 0;
     for (;;) {
       const newline = this.available.indexOf(10, searched);
       if (newline >= 0) return this.take(newline + 1);
       searched = this.available.length;
-      if (!(await this.fill())) return searched > 0 ? this.take(searched) : null;
+      if (searched >= CHUNK || !(await this.fill())) return searched > 0 ? this.take(searched) : null;
     }
   }
 
@@ -70,22 +88,8 @@ abstract class BufferedLines implements LineSource {
   private async add(): Promise<boolean> {
     const chunk = this.isOver ? null : await this.read();
     if (chunk === null) this.isOver = true;
-    else this.available = this.available.length === 0 ? chunk : this.append(chunk);
+    else this.available = this.available.length === 0 ? chunk : Buffer.concat([this.available, chunk]);
     return chunk !== null;
-  }
-
-  private append(chunk: Buffer): Buffer {
-    const { available } = this;
-    const length = available.length + chunk.length;
-    const start = available.buffer === this.backing.buffer ? available.byteOffset : Infinity;
-    if (start + length > this.backing.length) {
-      this.backing = Buffer.allocUnsafeSlow(2 * length);
-      available.copy(this.backing);
-      chunk.copy(this.backing, available.length);
-      return this.backing.subarray(0, length);
-    }
-    chunk.copy(this.backing, start + available.length);
-    return this.backing.subarray(start, start + length);
   }
 }
 

@@ -3,12 +3,12 @@ import { errnoWords } from '../base/errors.js';
 import { ConditionalStack } from './conditional.js';
 import { INTERRUPT, type Answer } from './editor/interrupt.js';
 import { canonicalPath } from './io.js';
-import { FileLines, type LineSource } from './line-source.js';
+import { endsLine, FileLines, STATEMENT_BYTES_MAX, type LineSource } from './line-source.js';
 import { ScanInput } from './scan/input.js';
 import { scanHost } from './scan-host.js';
 import { SqlScanner, type PromptKind, type QueryBuffer } from './scan/sql-scanner.js';
 import { sendQuery } from './queries/send.js';
-import { EXIT_FAILURE, EXIT_LOST, EXIT_SCRIPT, EXIT_SUCCESS, type Session } from './session.js';
+import { EXIT_FAILURE, EXIT_LOST, EXIT_SCRIPT, EXIT_SUCCESS, PsqlExit, type Session } from './session.js';
 import type { SlashResult } from './slash.js';
 import path from 'node:path';
 import { runSlash } from './run-slash.js';
@@ -26,17 +26,30 @@ export interface Lines {
 export function scriptLines(source: LineSource, session: Session): Lines {
   return {
     async next() {
-      let text: string | null = null;
-      for (let line = await source.next(); line !== null; line = await source.next()) {
-        // As psql has it: a zero byte hides the rest of its line, line end included.
-        const zero = line.indexOf(0);
-        if (zero < 0)
-          return (text ?? '') + session.decode(line[line.length - 1] === 10 ? line.subarray(0, -1) : line);
-        text = (text ?? '') + session.decode(line.subarray(0, zero));
+      const parts: Buffer[] = [];
+      let bytes = 0;
+      // As psql has it: a zero byte hides the rest of its line, line end included.
+      let isHidden = false;
+      for (let part = await source.nextPart(); part !== null; part = await source.nextPart()) {
+        bytes += part.length;
+        if (bytes > STATEMENT_BYTES_MAX) throw tooLong(session, 'line');
+        const zero: number = isHidden ? 0 : part.indexOf(0);
+        if (zero < 0 && endsLine(part)) {
+          const last = part.subarray(0, -1);
+          return session.decode(parts.length === 0 ? last : Buffer.concat([...parts, last]));
+        }
+        if (zero !== 0) parts.push(zero < 0 ? part : part.subarray(0, zero));
+        isHidden = zero >= 0 && !endsLine(part);
       }
-      return text;
+      return bytes === 0 ? null : session.decode(Buffer.concat(parts));
     },
   };
+}
+
+/** Reports it, and returns what ends psql: the rest of the input could not be told from data. */
+function tooLong(session: Session, what: 'line' | 'statement'): PsqlExit {
+  session.error(`${what} is longer than the limit of ${STATEMENT_BYTES_MAX / 1024 / 1024} MiB`);
+  return new PsqlExit(EXIT_FAILURE);
 }
 
 export class MainLoop {
@@ -147,6 +160,7 @@ export class MainLoop {
 
   private async scanLine(line: string): Promise<void> {
     const { session, scanner } = this;
+    if (this.query.text.length + line.length > STATEMENT_BYTES_MAX) throw tooLong(session, 'statement');
     let addedNewline = -1;
     if (this.query.text !== '') {
       this.query.text += '\n';
@@ -181,10 +195,8 @@ export class MainLoop {
         });
         this.success = this.last !== 'error';
         session.statementLine = 1;
-        if (this.last === 'send') {
-          await this.send();
-          scanner.reset();
-        } else if (this.last === 'edited') {
+        if (this.last === 'send') await this.send();
+        else if (this.last === 'edited') {
           const edited = this.query.text;
           this.query.text = '';
           scanner.reset();
@@ -201,6 +213,7 @@ export class MainLoop {
     this.last = this.success ? 'send' : 'error';
     this.previous = this.query;
     this.query = { text: '' };
+    this.scanner.reset();
   }
 
   private remember(): void {

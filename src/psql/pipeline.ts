@@ -101,18 +101,15 @@ export class Pipeline {
           return event;
         case 'sync':
           this.isSkipping = false;
-          this.syncs--;
           this.requested--;
-          if (this.isEnding && this.syncs === 0) {
-            this.isEnding = false;
-            wire.pipeline = 'off';
-          }
+          this.countSync(wire);
           return event;
         case 'lost':
           this.reset();
           return event;
         default:
-          this.available--;
+          // An error of a sync counts as an answer too, although no command was sent for it.
+          this.available = Math.max(this.available - 1, 0);
           this.requested--;
           if (event.kind === 'aborted' && this.isSkipping) continue;
           this.isSkipping = event.kind === 'aborted' || event.kind === 'error';
@@ -121,6 +118,24 @@ export class Pipeline {
     }
     this.isSkipping = false;
     this.requested = 0;
+    return this.isEnding ? this.finish(wire) : null;
+  }
+
+  /** Reads up to the last sync after errors of syncs have used up the count. psql drops all of that; we return errors. */
+  private async finish(wire: Wire): Promise<QueryEvent | null> {
+    while (this.isEnding) {
+      const event: QueryEvent = (await wire.next()) ?? { kind: 'lost' };
+      if (event.kind === 'sync') this.countSync(wire);
+      else if (event.kind === 'lost') this.reset();
+      if (['notice', 'error', 'lost', 'copy-in', 'copy-out'].includes(event.kind)) return event;
+    }
     return null;
+  }
+
+  private countSync(wire: Wire): void {
+    if (--this.syncs > 0 || !this.isEnding) return;
+    this.isEnding = false;
+    this.available = 0;
+    wire.pipeline = 'off';
   }
 }

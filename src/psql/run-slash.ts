@@ -18,7 +18,9 @@ export async function runSlash(session: Session, input: ScanInput, place: SlashP
     quotedArg: (kind, strip) => scanner.argument(kind, strip),
     arg: (kind, strip) => scanner.argument(kind, strip)?.text ?? null,
   };
-  const result = await dispatch(context);
+  const { lostTables } = session;
+  let result = await dispatch(context);
+  if (result === 'done' && session.lostTables > lostTables) result = 'error';
   if (result === 'send' && place.query && place.previous && place.query.text === '')
     place.query.text = place.previous.text;
   if (result !== 'error') {

@@ -91,6 +91,8 @@ export class Session {
   /** \o. */
   queryOut: Sink;
   readonly stdout: Sink;
+  /** How many tables could not be printed. A backslash command fails if it adds to them. */
+  lostTables = 0;
   /** -L. */
   logFile: Sink | null = null;
   readonly stdin: StreamLines;
@@ -236,6 +238,9 @@ export class Session {
     });
     if (batch !== '') sink.write(batch);
     await sink.drained();
+    if (!sink.failure) return;
+    this.error(`could not print result table: ${errnoWords(sink.failure)}`);
+    this.lostTables++;
   }
 
   /** Whether a table that is printed in parts looks the same as a whole one. The log and the pager need all rows. */

@@ -104,8 +104,11 @@ export class Variables {
       (value) => value ?? '2',
       (value) => {
         const seconds = Number(value);
-        if (value === null || value.trim() === '' || Number.isNaN(seconds))
+        if (!value) return 'invalid input syntax for variable "WATCH_INTERVAL"';
+        if (value.trim() === '' || Number.isNaN(seconds))
           return `invalid value "${value}" for variable "WATCH_INTERVAL"`;
+        if (!Number.isFinite(seconds) || (seconds === 0 && /^[^e]*[1-9]/i.test(value)))
+          return `value "${value}" is out of range for variable "WATCH_INTERVAL"`;
         if (seconds < 0)
           return `invalid value "${value}" for variable "WATCH_INTERVAL": must be greater than 0.00`;
         if (seconds > 1_000_000)

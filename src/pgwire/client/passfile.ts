@@ -1,6 +1,7 @@
 /** ~/.pgpass: a password for each server and user, as libpq looks it up. */
 import fs from 'node:fs';
 import os from 'node:os';
+import { errorMessage, hasErrno } from '../../base/errors.js';
 import { readUserText } from '../../base/user-file.js';
 
 /**
@@ -13,7 +14,7 @@ export function passwordFromFile(
   env: NodeJS.ProcessEnv,
   warn: (message: string) => void,
 ): string | null {
-  const name = file ?? `${env['HOME'] ?? os.homedir()}/.pgpass`;
+  const name = file || `${env['HOME'] ?? os.homedir()}/.pgpass`;
   let text: string;
   try {
     const stat = fs.statSync(name);
@@ -28,7 +29,8 @@ export function passwordFromFile(
       return null;
     }
     text = readUserText(name);
-  } catch {
+  } catch (err) {
+    if (hasErrno(err, 'EFBIG')) warn(`WARNING: password file ${errorMessage(err)}`);
     return null; // no such file, or none that we may read: no password
   }
   // A socket directory goes by its path. libpq knows the usual one as localhost; no directory is the usual

@@ -3,7 +3,7 @@ import fs from 'node:fs';
 import os from 'node:os';
 import type { ConnectionOptions as TlsOptions, SecureVersion } from 'node:tls';
 import type pg from 'pg';
-import { DbError } from '../../base/errors.js';
+import { DbError, errnoWords, hasErrno } from '../../base/errors.js';
 import { choose, unsupported, type ConnectionParameters } from './connection-string.js';
 import { readUserFile } from '../../base/user-file.js';
 
@@ -13,6 +13,8 @@ export type SslMode = (typeof MODES)[number];
 const VERSIONS = ['TLSv1', 'TLSv1.1', 'TLSv1.2', 'TLSv1.3'] as const;
 
 const LIST = /-----BEGIN X509 CRL-----[^]*?-----END X509 CRL-----/g;
+/** The lists of large authorities have tens of megabytes. */
+const LIST_BYTES_MAX = 128 * 1024 * 1024;
 /** The names that "openssl rehash" gives. */
 const HASHED_LIST = /^[0-9a-f]{8}\.r\d+$/;
 
@@ -66,31 +68,61 @@ export function tlsOptions(
 ): TlsOptions {
   if (given.sslnegotiation === 'direct') throw unsupported(given, 'sslnegotiation');
   const directory = usersDirectory(env);
-  const certificate =
-    given.sslcertmode === 'disable' ? null : read(given.sslcert, `${directory}/postgresql.crt`);
-  const own: TlsOptions = certificate
-    ? {
-        cert: certificate,
-        key: read(given.sslkey, `${directory}/postgresql.key`) ?? undefined,
-        passphrase: given.sslpassword,
-      }
-    : {};
-  Object.assign(own, { host, ...versions(given) });
+  const isOptional = mode === 'allow' || mode === 'prefer';
+  const own: TlsOptions = { ...clientCertificate(given, directory, isOptional), host, ...versions(given) };
   if (!/^[\d.]+$|:/.test(host) && (given.sslsni || '1').startsWith('1')) own.servername = host;
   const verifies = mode === 'verify-ca' || mode === 'verify-full';
   if (given.sslrootcert === 'system') return { ...own, rejectUnauthorized: true }; // by the authorities that Node.js brings
-  const rootFile = given.sslrootcert ?? `${directory}/root.crt`;
-  const root = read(undefined, rootFile);
+  // libpq would verify here too, but go on without TLS if that failed.
+  if (isOptional) return { ...own, rejectUnauthorized: false };
+  const rootFile = given.sslrootcert || `${directory}/root.crt`;
+  const root = read('root certificate', rootFile, given.sslrootcert);
   if (verifies && root === null)
     throw new DbError(
       'USAGE_CONNECTION',
       `root certificate file "${rootFile}" does not exist\nEither provide the file, use the system's trusted roots with sslrootcert=system, or change sslmode to disable server certificate verification.`,
     );
   // As libpq: "require" verifies too where a root certificate is at hand.
-  if (!verifies && (root === null || mode !== 'require')) return { ...own, rejectUnauthorized: false };
+  if (root === null) return { ...own, rejectUnauthorized: false };
+  if (!/-----BEGIN [A-Z0-9 ]*CERTIFICATE-----/.test(root.toString('latin1')))
+    throw unreadable('root certificate', rootFile, 'no certificate found');
   const checksName = mode === 'verify-full' ? {} : { checkServerIdentity: () => undefined };
-  const crl = revocationLists(given, env, root!);
-  return { ...own, ca: root!, ...(crl && { crl }), rejectUnauthorized: true, ...checksName };
+  const crl = revocationLists(given, env, root);
+  return { ...own, ca: root, ...(crl && { crl }), rejectUnauthorized: true, ...checksName };
+}
+
+/** Throws USAGE_CONNECTION, unless TLS `isOptional` and the files are those that nobody has named. */
+function clientCertificate(given: ConnectionParameters, directory: string, isOptional: boolean): TlsOptions {
+  if (given.sslcertmode === 'disable') return {};
+  try {
+    const file = given.sslcert || `${directory}/postgresql.crt`;
+    const cert = read('certificate', file, given.sslcert);
+    if (cert === null && given.sslcert) throw unreadable('certificate', file, 'No such file or directory');
+    if (cert === null) return {};
+    return {
+      cert,
+      key: readKey(given.sslkey || `${directory}/postgresql.key`),
+      passphrase: given.sslpassword,
+    };
+  } catch (err) {
+    // libpq goes on without a certificate as well, and even without TLS.
+    if (isOptional && !given.sslcert && !given.sslkey) return {};
+    throw err;
+  }
+}
+
+/** Throws USAGE_CONNECTION for a key that is missing, or that other accounts may read. */
+function readKey(file: string): Buffer {
+  const refusal = (problem: string): DbError => new DbError('USAGE_CONNECTION', problem);
+  const stat = fs.existsSync(file) ? fs.statSync(file) : null;
+  if (stat && !stat.isFile()) throw refusal(`private key file "${file}" is not a regular file`);
+  if (stat && (stat.mode & (stat.uid === 0 ? 0o037 : 0o077)) !== 0)
+    throw new DbError('USAGE_CONNECTION', `private key file "${file}" has group or world access`, {
+      hint: 'Its permissions must be u=rw (0600) or less, or u=rw,g=r (0640) or less if root owns it.',
+    });
+  const key = read('private key', file, file);
+  if (key === null) throw refusal(`certificate present, but not private key file "${file}"`);
+  return key;
 }
 
 /** The pg package sends the name that it connects to, unless that is an address. tlsOptions() decides that instead. */
@@ -106,16 +138,17 @@ function usersDirectory(env: NodeJS.ProcessEnv): string {
 
 /** The file of revoked certificates that applies, whether or not it exists. */
 export function revocationFile(given: ConnectionParameters, env: NodeJS.ProcessEnv): string | undefined {
-  return given.sslcrl ?? (given.sslcrldir === undefined ? `${usersDirectory(env)}/root.crl` : undefined);
+  return given.sslcrl || (given.sslcrldir ? undefined : `${usersDirectory(env)}/root.crl`);
 }
 
 /**
- * Returns null if revocations are not checked. As in libpq, that is so if the file cannot be loaded; otherwise each
- * authority of the chain needs a list. Throws USAGE_CONNECTION if there is none at all.
+ * Returns null if revocations are not checked. As in libpq, that is so if the file is missing or has no list; otherwise
+ * each authority of the chain needs one. Throws USAGE_CONNECTION if there is none at all, or a file cannot be read.
  */
 function revocationLists(given: ConnectionParameters, env: NodeJS.ProcessEnv, root: Buffer): string[] | null {
-  const [file, directory] = [revocationFile(given, env), given.sslcrldir];
-  const textOf = (name: string): string => read(undefined, name)?.toString() ?? '';
+  const [file, directory] = [revocationFile(given, env), given.sslcrldir || undefined];
+  const textOf = (name: string): string =>
+    read('certificate revocation list', name, given.sslcrl || directory, LIST_BYTES_MAX)?.toString() ?? '';
   const text = file === undefined ? '' : textOf(file);
   if (file !== undefined && !/-----BEGIN (X509 CRL|CERTIFICATE)-----/.test(text)) return null;
   const names = directory !== undefined && fs.existsSync(directory) ? fs.readdirSync(directory) : [];
@@ -126,15 +159,19 @@ function revocationLists(given: ConnectionParameters, env: NodeJS.ProcessEnv, ro
   throw new DbError('USAGE_CONNECTION', `there is no certificate revocation list in "${directory ?? file}"`);
 }
 
-/** A file that was named must exist; one at its default location may be missing. */
-function read(named: string | undefined, usual: string): Buffer | null {
+/**
+ * Returns null if there is no such file. One that no parameter has `named` also counts as missing if its directory is
+ * closed to us, as after sudo. Throws USAGE_CONNECTION for any other failure, which must not turn a check off.
+ */
+function read(what: string, file: string, named: string | undefined, maxBytes?: number): Buffer | null {
   try {
-    return readUserFile(named ?? usual);
+    return readUserFile(file, maxBytes);
   } catch (err) {
-    if (named === undefined) return null;
-    throw new DbError(
-      'USAGE_CONNECTION',
-      `could not read certificate file "${named}": ${(err as Error).message}`,
-    );
+    if (hasErrno(err, 'ENOENT', 'ENOTDIR') || (!named && !fs.existsSync(file))) return null;
+    throw unreadable(what, file, errnoWords(err));
   }
+}
+
+function unreadable(what: string, file: string, reason: string): DbError {
+  return new DbError('USAGE_CONNECTION', `could not read ${what} file "${file}": ${reason}`);
 }

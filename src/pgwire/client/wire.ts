@@ -325,6 +325,8 @@ export class Wire {
       this.lastFatal = message;
       return;
     }
+    // A sync commits, and so a deferred constraint can fail there. Its own answer still follows, and no command is skipped.
+    if (this.sent.at(0) === 'sync') return this.emit({ kind: 'error', error: message });
     this.complete({ kind: 'error', error: message });
     if (this.pipeline === 'off') return;
     this.isSkipping = true;

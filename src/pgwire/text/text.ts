@@ -76,6 +76,11 @@ export function byteText(byte: number): string {
   return String.fromCharCode(byte < 0x80 ? byte : NARROW + byte);
 }
 
+/** An ASCII character's byte where it is a later byte of a longer character. */
+export function asLaterByte(char: string): string {
+  return String.fromCharCode(CONTINUES + char.charCodeAt(0));
+}
+
 /** Columns of a single byte as it is written above; null for any other character. */
 export function byteColumns(code: number): 0 | 1 | 2 | null {
   if (code < NARROW || code > 0xdeff) return null;

@@ -70,7 +70,8 @@ function runRestrict(context: SlashContext): SlashResult {
 
 function runUnrestrict(context: SlashContext): SlashResult {
   const { session } = context;
-  const key = context.arg('normal', true);
+  // A restricted script may run this command, so its argument must not be expanded: backquotes would run a shell.
+  const key = context.arg('line', true);
   if (key === null || key === '') return missingArgument(context);
   if (session.restrictKey === key) {
     session.restrictKey = null;
@@ -102,5 +103,5 @@ export const fileCommands: Record<string, SlashCommand> = {
   q: quit,
   quit,
   restrict: { run: runRestrict },
-  unrestrict: { run: runUnrestrict },
+  unrestrict: { run: runUnrestrict, skip: 'line' },
 };

@@ -21,14 +21,14 @@ function isTrue(context: SlashContext, what: string): boolean {
 function saveText({ conditions, query, sql }: SlashContext): void {
   const level = conditions.top!;
   if (query) level.queryLength = query.text.length;
-  level.parenDepth = sql?.parenDepth ?? 0;
+  if (sql) level.progress = { ...sql.progress };
 }
 
 /** Forgets query text of a branch not taken. */
 function discardText({ conditions, query, sql }: SlashContext): void {
   const level = conditions.top!;
   if (query) query.text = query.text.slice(0, level.queryLength);
-  if (sql) sql.parenDepth = level.parenDepth;
+  if (sql) sql.progress = { ...level.progress };
 }
 
 function runIf(context: SlashContext): SlashResult {

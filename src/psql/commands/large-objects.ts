@@ -99,9 +99,10 @@ async function runExport(context: SlashContext): Promise<SlashResult> {
 
 async function exportFile(session: Session, oid: number, file: string): Promise<boolean> {
   const next = async (at: number): Promise<Buffer | null> => {
-    const result = await lookUp(session, `SELECT pg_catalog.lo_get(${oid}, ${at}, ${CHUNK})`);
-    const text = result?.rows[0]?.[0];
-    return typeof text !== 'string' ? null : Buffer.from(text.replace(/^\\x/, ''), 'hex');
+    // The text of a bytea would depend on bytea_output.
+    const sql = `SELECT pg_catalog.encode(pg_catalog.lo_get(${oid}, ${at}, ${CHUNK}), 'hex')`;
+    const text = (await lookUp(session, sql))?.rows[0]?.[0];
+    return typeof text !== 'string' ? null : Buffer.from(text, 'hex');
   };
   let chunk = await next(0);
   if (chunk === null) return false;
@@ -109,7 +110,7 @@ async function exportFile(session: Session, oid: number, file: string): Promise<
   try {
     fd = fs.openSync(encodeText(file), 'w', 0o666);
     for (let at = 0; chunk.length > 0;) {
-      fs.writeSync(fd, chunk);
+      fs.writeFileSync(fd, chunk);
       at += chunk.length;
       if (chunk.length < CHUNK) break;
       chunk = await next(at);

@@ -63,9 +63,9 @@ function step(kind: Exclude<PipelineStep['kind'], 'results'>): SlashCommand {
 function runGetResults(context: SlashContext): SlashResult {
   const { session } = context;
   const count = parseInt(context.arg() ?? '', 10) || 0;
-  session.request.send = { kind: 'pipeline', step: { kind: 'results', count: Math.max(count, 0) } };
-  if (count >= 0) return 'send';
-  return fail(session, '\\getresults: invalid number of requested results');
+  if (count < 0) return fail(session, '\\getresults: invalid number of requested results');
+  session.request.send = { kind: 'pipeline', step: { kind: 'results', count } };
+  return 'send';
 }
 
 export const pipelineCommands: Record<string, SlashCommand> = {

@@ -1,4 +1,5 @@
 /** Commands on the query buffer: send it in some way, show, reset, edit, write, watch it. */
+import { errnoWords } from '../../base/errors.js';
 import { describeStatus, expandTilde } from '../io.js';
 import { setPrintOption } from '../pset.js';
 import { fail, missingArgument, type SlashCommand, type SlashContext, type SlashResult } from '../slash.js';
@@ -77,7 +78,7 @@ async function runWrite(context: SlashContext): Promise<SlashResult> {
   if (text) sink.write(`${text}\n`);
   if (!target.startsWith('|')) {
     await sink.close();
-    return 'done';
+    return sink.failure ? fail(session, `${target}: ${errnoWords(sink.failure)}`) : 'done';
   }
   const status = await session.closeSink(sink);
   if (status === 0) return 'done';

@@ -34,7 +34,7 @@ export async function listDatabases(
           isVerbose,
           [
             'Size',
-            "CASE WHEN pg_catalog.has_database_privilege(d.datname, 'CONNECT') THEN pg_catalog.pg_size_pretty(pg_catalog.pg_database_size(d.datname)) ELSE 'No Access' END",
+            "CASE WHEN pg_catalog.has_database_privilege(d.datname, 'CONNECT') OR pg_catalog.pg_has_role('pg_read_all_stats', 'USAGE') THEN pg_catalog.pg_size_pretty(pg_catalog.pg_database_size(d.datname)) ELSE 'No Access' END",
           ],
           ['Tablespace', 't.spcname'],
           ['Description', "pg_catalog.shobj_description(d.oid, 'pg_database')"],

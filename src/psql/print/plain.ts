@@ -1,4 +1,5 @@
 /** Unaligned and CSV output, upright and expanded. */
+import { asLaterByte } from '../../pgwire/text/text.js';
 import { footersOf, type Out, type PrintOptions, type Separator, type TableContent } from './types.js';
 
 const separator = (sep: Separator): string => (sep.zero ? '\0' : sep.text);
@@ -51,7 +52,9 @@ export function printUnalignedVertical(table: TableContent, options: PrintOption
 /** Returns a function that quotes what CSV needs quoted, and a lone "\." that COPY would take for its end. */
 function csvQuoter(sep: string): (text: string) => string {
   const escaped = sep.replace(/[\\\]^-]/, '\\$&');
-  const special = sep === '\\' || sep === '.' ? /^/ : new RegExp(`[${escaped}\\r\\n"]`);
+  // A reader that does not know the encoding would split an SJIS character whose second byte is the separator.
+  const special =
+    sep === '\\' || sep === '.' ? /^/ : new RegExp(`[${escaped}${asLaterByte(sep)}\\r\\n"]`, 'u');
   return (text) => (special.test(text) || text === '\\.' ? `"${text.replaceAll('"', '""')}"` : text);
 }
 

@@ -150,12 +150,12 @@ export async function slashCopy(session: Session, text: string | null): Promise<
 async function copyFrom(session: Session, args: CopyArguments, sql: string): Promise<boolean> {
   if (args.isProgram) {
     const program = readShell(args.file!, session.io);
-    const ok = await sendQuery(session, sql, { copySource: new StreamLines(program.output) });
+    const ok = await sendQuery(session, sql, { copySource: new StreamLines(program.output), copiesIn: 1 });
     return programEnded(session, args.file!, await program.close()) && ok;
   }
   if (args.file === null) {
     const options: SendOptions = args.isOwnStream ? { copySource: session.stdin } : {};
-    return sendQuery(session, sql, options);
+    return sendQuery(session, sql, { ...options, copiesIn: 1 });
   }
   let source: FileLines;
   try {
@@ -169,7 +169,7 @@ async function copyFrom(session: Session, args: CopyArguments, sql: string): Pro
     return false;
   }
   try {
-    return await sendQuery(session, sql, { copySource: source });
+    return await sendQuery(session, sql, { copySource: source, copiesIn: 1 });
   } finally {
     source.close();
   }
@@ -179,7 +179,7 @@ async function copyTo(session: Session, args: CopyArguments, sql: string): Promi
   if (args.file === null)
     return sendQuery(session, sql, args.isOwnStream ? { copySink: session.stdout } : {});
   if (args.isProgram) {
-    const sink = new PipeSink(args.file, session.io, 'throw');
+    const sink = new PipeSink(args.file, session.io);
     const ok = await sendQuery(session, sql, { copySink: sink });
     return programEnded(session, args.file, await sink.close()) && ok;
   }

@@ -1,5 +1,5 @@
 /** The data that psql sends for COPY FROM STDIN and \copy. */
-import type { LineSource } from '../line-source.js';
+import { endsLine, type LineSource } from '../line-source.js';
 import { NO_VARIABLES, ScanInput } from '../scan/input.js';
 import { SqlScanner } from '../scan/sql-scanner.js';
 import { renderPrompt } from '../terminal/prompt.js';
@@ -53,18 +53,15 @@ async function copyLines(
 ): Promise<void> {
   let batch: Buffer[] = [];
   let size = 0;
+  const isEndMark = lineCounter(session);
   while (!session.cancelPressed) {
     let line: Buffer | null;
     if (atTerminal) {
       const typed = await session.readRow(renderPrompt(session, 'copy'));
       line = typed === null ? null : Buffer.concat([bytesOf(typed), NEWLINE]);
-    } else line = await from.next();
+    } else line = await from.nextPart();
     if (line === null) break;
-    if (isScript) {
-      session.lineNo++;
-      session.statementLine++;
-      if (isEnd(line)) break;
-    }
+    if (isScript && isEndMark(line)) break;
     batch.push(line);
     size += line.length;
     if (size >= CHUNK) {
@@ -76,37 +73,47 @@ async function copyLines(
   if (size > 0) await wire.copyData(Buffer.concat(batch));
 }
 
-function isEnd(line: Buffer): boolean {
-  return line.length <= 4 && /^\\\.\r?\n$/.test(line.toString('latin1'));
+/** Returns a function that takes the data of a script part by part, counts its lines, and recognises the line "\.". */
+function lineCounter(session: Session): (part: Buffer) => boolean {
+  let isAtStart = true;
+  return (part) => {
+    const isMark = isAtStart && part.length <= 4 && /^\\\.\r?\n$/.test(part.toString('latin1'));
+    isAtStart = endsLine(part);
+    if (isAtStart) {
+      session.lineNo++;
+      session.statementLine++;
+    }
+    return isMark;
+  };
 }
 
 /**
- * Skips the data of each COPY FROM STDIN that the server has refused: it is not SQL, whatever it looks like. At a
- * terminal it has not been typed yet.
+ * Skips the data of each COPY FROM STDIN that did not get as far as reading it: it is not SQL, whatever it looks like.
+ * At a terminal it has not been typed yet, and data from another `source` than that of the commands does no harm.
  */
 export async function skipCopyData(
   session: Session,
   source: LineSource | null,
   copies: number,
 ): Promise<void> {
-  const from = source ?? session.source ?? session.stdin;
-  if (from === session.stdin && session.io.stdinIsTty) return;
+  const from = session.source ?? session.stdin;
+  if ((source ?? from) !== from || (from === session.stdin && session.io.stdinIsTty)) return;
+  const isEndMark = lineCounter(session);
   for (let left = copies; left > 0 && !session.cancelPressed;) {
-    const line = await from.next();
+    const line = await from.nextPart();
     if (line === null) return;
-    if (source === null) {
-      session.lineNo++;
-      session.statementLine++;
-    }
-    if (isEnd(line)) left--;
+    if (isEndMark(line)) left--;
   }
 }
 
-/** How many times a query asks for data from where commands come from. */
+/** How many times a query asks for data from where commands come from; 0 if it is plainly no valid SQL. */
 export function copiesIn(query: string, standardStrings: boolean): number {
   if (!/\bcopy\b/i.test(query) || !/\bstd(?:in|out)\b/i.test(query)) return 0;
   const scanner = new SqlScanner(NO_VARIABLES);
   const input = new ScanInput(query);
-  while (!input.atEnd) scanner.scan(input, { text: '' }, standardStrings);
-  return scanner.copiesIn;
+  const buffer = { text: '' };
+  for (;;) {
+    const { result } = scanner.scan(input, buffer, standardStrings);
+    if (result !== 'semicolon') return result === 'eol' ? scanner.copiesIn : 0;
+  }
 }

@@ -5,7 +5,7 @@ import type { Sink } from '../io.js';
 import type { LineSource } from '../line-source.js';
 import { htmlEscape } from '../print/markup.js';
 import { resultTable } from '../print/result.js';
-import type { PrintOptions } from '../print/types.js';
+import type { PrintOptions, TableContent } from '../print/types.js';
 import { serverGone } from '../reconnect.js';
 import { EXIT_LOST, PsqlExit, type SendRequest, type Session, type CrosstabArguments } from '../session.js';
 import type { Field, QueryEvent, TextRow } from '../../pgwire/client/wire-types.js';
@@ -15,6 +15,8 @@ export interface SendOptions {
   /** \copy: where the data comes from or goes to, instead of the script or \o. */
   copySource?: LineSource;
   copySink?: Sink;
+  /** \copy: how often the server may ask for data, which is otherwise read from the query's text. */
+  copiesIn?: number;
   /** \watch: print options with its title, and rows without which it stops. */
   watch?: { options: PrintOptions; minRows: number };
 }
@@ -31,9 +33,8 @@ export class Execution {
   private fileSink: Sink | null = null;
   private started = 0;
   private readsPipeline = false;
-  private wasRefused = false;
-  /** COPY FROM STDIN that got as far as their data. */
-  private copiesBegun = 0;
+  /** The query's COPY FROM STDIN that have not asked for their data yet. */
+  private copiesLeft = 0;
   /** FETCH_COUNT, for the first answer read of a pipeline, and what that gives. */
   private portion = 0;
   private pieces: Outcome[] = [];
@@ -68,12 +69,13 @@ export class Execution {
       session.pipeline.publish(session.variables);
       return sent === 'queued';
     }
+    this.copiesLeft = options.copiesIn ?? copiesIn(this.query, session.standardStrings);
     try {
       let current = await this.nextOutcome();
       if (options.watch && options.watch.minRows > 0)
         this.tooFewRows = current?.kind !== 'tuples' || current.rows.length < options.watch.minRows;
       while (current) current = await this.handle(current);
-      if (this.wasRefused) await this.skipData();
+      if (session.wire) await skipCopyData(session, options.copySource ?? null, this.copiesLeft);
       session.pipeline.publish(session.variables);
     } finally {
       if (this.fileSink) await session.closeSink(this.fileSink);
@@ -220,11 +222,11 @@ export class Execution {
     if (!sink) return;
     const { fields, pieces = [] } = result;
     if (pieces.length < 2 || fields.length === 0 || !session.printsRowByRow(options, sink))
-      return session.printTable(resultTable(fields, result.rows, options), options, sink);
+      return this.print(resultTable(fields, result.rows, options), options, sink);
     let priorRows = 0;
     for (const [i, piece] of pieces.entries()) {
       const table = resultTable(fields, piece(), options);
-      await session.printTable(
+      await this.print(
         { ...table, isStart: i === 0, isEnd: i === pieces.length - 1, priorRows },
         options,
         sink,
@@ -240,8 +242,15 @@ export class Execution {
     const { crosstab } = await import('./crosstab.js');
     const table = crosstab(this.session, fields, rows, args);
     const sink = table && (await this.resultSink());
-    if (sink) await this.session.printTable(table, this.session.print, sink);
-    return sink !== null;
+    if (sink) await this.print(table, this.session.print, sink);
+    return sink !== null && this.success;
+  }
+
+  /** Prints a table, or a part of one, unless an earlier part has failed. */
+  private async print(table: TableContent, options: PrintOptions, sink: Sink): Promise<void> {
+    if (!this.success) return;
+    await this.session.printTable(table, options, sink);
+    if (sink.failure) this.success = false;
   }
 
   /** A large result in portions (FETCH_COUNT): each is laid out on its own. */
@@ -253,7 +262,7 @@ export class Execution {
     for (; portion?.kind === 'rows'; portion = await this.nextOutcome()) {
       const table = resultTable(portion.fields, portion.rows, session.print);
       if (sink)
-        await session.printTable(
+        await this.print(
           { ...table, isStart: priorRows === 0, isEnd: false, priorRows },
           session.print,
           sink,
@@ -264,9 +273,9 @@ export class Execution {
     const table = resultTable(portion.fields, portion.rows, session.print);
     if (sink) {
       if (portion.rows.length > 0)
-        await session.printTable({ ...table, isStart: false, isEnd: false, priorRows }, session.print, sink);
+        await this.print({ ...table, isStart: false, isEnd: false, priorRows }, session.print, sink);
       priorRows += portion.rows.length;
-      await session.printTable({ ...table, rows: [], isStart: false, priorRows }, session.print, sink);
+      await this.print({ ...table, rows: [], isStart: false, priorRows }, session.print, sink);
     }
     this.printStatus(portion.tag, true);
     this.setResultVariables(portion.tag, priorRows);
@@ -289,29 +298,22 @@ export class Execution {
     let event = await this.nextOutcome();
     for (; event?.kind === 'copy-data' || event?.kind === 'copy-done'; event = await this.nextOutcome()) {
       if (event.kind === 'copy-done' || !sink || hasFailed) continue;
-      try {
-        sink.write(event.chunk);
-        await sink.drained();
-      } catch (err) {
-        session.error(`could not write COPY data: ${errnoWords(err)}`);
-        hasFailed = true;
-      }
+      sink.write(event.chunk);
+      await sink.drained();
+      hasFailed = sink.failure !== null;
+      if (hasFailed) session.error(`could not write COPY data: ${errnoWords(sink.failure)}`);
     }
     if (hasFailed) this.success = false;
     // The status would get mixed with the data when both go to the same place.
     return event?.kind === 'command' && sink === session.queryOut ? null : event;
   }
 
-  private async skipData(): Promise<void> {
-    const { session, options, request, copiesBegun } = this;
-    const source = options.copySource ?? null;
-    const isOurs = source === null || source === session.stdin;
-    if (!isOurs || request.send.kind === 'prepare') return;
-    await skipCopyData(session, source, copiesIn(this.query, session.standardStrings) - copiesBegun);
-  }
-
   private async copyIn(binary: boolean): Promise<Outcome | null> {
-    this.copiesBegun++;
+    // Otherwise a server could make us send it the rest of the script.
+    if (this.copiesLeft-- === 0) {
+      this.session.info('unexpected COPY_IN result, aborting connection');
+      throw new PsqlExit(EXIT_LOST);
+    }
     const ok = await copyIn(this.session, this.wire, this.options.copySource ?? null, binary);
     const event = await this.nextOutcome();
     if (!ok) this.success = false;
@@ -322,7 +324,6 @@ export class Execution {
     const { session } = this;
     this.success = false;
     if (event.kind === 'error') {
-      this.wasRefused = true;
       session.serverMessage(event.error, this.query, true);
       session.lastError = { message: event.error, query: this.query };
     } else if (event.kind !== 'lost' && event.kind !== 'aborted' && event.kind !== 'copy-both') return;

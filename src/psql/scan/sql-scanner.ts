@@ -60,21 +60,27 @@ const NOT_SINGLE = /[^']+/y;
 const NOT_DOUBLE = /[^"]+/y;
 const NOT_ESCAPE = /[^\\']+/y;
 
-const ROUTINE_WORDS = new Set(['create', 'function', 'procedure', 'or', 'replace']);
-/** First letters of "create [or replace] function|procedure". */
-const ROUTINE_START = /^c(?:or)?[fp]/;
+/** The first words of a statement tell its kind; "copy binary db.schema.name from stdin" has the most. */
+const FIRST_WORDS = 8;
+const ROUTINE_START = /^create (?:or replace )?(?:function|procedure)(?: |$)/;
+
+/** How far a statement has come, outside of quotes and comments. */
+export interface Progress {
+  parenDepth: number;
+  beginDepth: number;
+  /** Its first words outside of parentheses, in lower case. */
+  words: readonly string[];
+}
+
+export const NO_PROGRESS: Readonly<Progress> = { parenDepth: 0, beginDepth: 0, words: [] };
 
 export class SqlScanner {
   private state: State = 'initial';
   private stringState: State = 'string';
   private commentDepth = 0;
   private dollarTag = '';
-  private words = '';
-  private wordCount = 0;
-  private beginDepth = 0;
-  private isCopy = false;
-  private lastWord = '';
-  parenDepth = 0;
+  /** \if saves it, and restores it after a branch that was not taken. */
+  progress: Progress = { ...NO_PROGRESS };
   /** Statements so far that ask for data from where commands come from, by their words: COPY ... FROM STDIN. */
   copiesIn = 0;
 
@@ -83,10 +89,8 @@ export class SqlScanner {
   /** Forgets what was begun: after \r, \g and the like. */
   reset(): void {
     this.state = 'initial';
-    this.parenDepth = 0;
     this.commentDepth = 0;
-    this.wordCount = 0;
-    this.beginDepth = 0;
+    this.progress = { ...NO_PROGRESS };
   }
 
   get inQuote(): boolean {
@@ -111,8 +115,8 @@ export class SqlScanner {
     switch (this.state) {
       case 'initial':
       case 'after-string':
-        if (this.parenDepth > 0) return { result: 'incomplete', prompt: 'paren' };
-        if (this.beginDepth > 0) return { result: 'incomplete', prompt: 'continue' };
+        if (this.progress.parenDepth > 0) return { result: 'incomplete', prompt: 'paren' };
+        if (this.progress.beginDepth > 0) return { result: 'incomplete', prompt: 'continue' };
         if (buffer.text !== '') return { result: 'eol', prompt: 'continue' };
         return { result: 'incomplete', prompt: 'ready' };
       case 'comment':
@@ -137,7 +141,7 @@ export class SqlScanner {
     if (this.opens(input, buffer, standardStrings)) return null;
     if ((token = input.match(FORCED)) !== null) {
       buffer.text += token[1]!;
-      if (token[1] === ';') this.wordCount = 0;
+      if (token[1] === ';') this.endsStatement();
       return null;
     }
     if (this.expands(input, buffer)) return null;
@@ -160,13 +164,18 @@ export class SqlScanner {
     token = input.match(ANY)!;
     if (token === '\\') return 'backslash';
     buffer.text += token;
-    if (token === '(') this.parenDepth++;
-    else if (token === ')') this.parenDepth = Math.max(0, this.parenDepth - 1);
-    else if (token === ';' && this.parenDepth === 0 && this.beginDepth === 0) {
-      this.wordCount = 0;
-      return 'semicolon';
-    }
+    if (token === '(') this.progress.parenDepth++;
+    else if (token === ')') this.progress.parenDepth = Math.max(0, this.progress.parenDepth - 1);
+    else if (token === ';' && this.endsStatement()) return 'semicolon';
     return null;
+  }
+
+  /** Called at a semicolon, which ends nothing within parentheses or the body of a routine. */
+  private endsStatement(): boolean {
+    const { progress } = this;
+    if (progress.parenDepth > 0 || progress.beginDepth > 0) return false;
+    progress.words = [];
+    return true;
   }
 
   /** Starts of comments, strings and quoted names. */
@@ -211,27 +220,22 @@ export class SqlScanner {
     return true;
   }
 
-  /** Finds BEGIN ... END in the body of a routine, whose semicolons end nothing. */
+  /** Finds COPY FROM STDIN, and BEGIN ... END in the body of a routine. */
   private countWord(token: string): void {
+    const { progress } = this;
+    if (progress.parenDepth > 0) return;
     const word = token.toLowerCase();
-    if (this.wordCount === 0) this.words = '';
-    if (this.wordCount < 4) this.words += ROUTINE_WORDS.has(word) ? word[0]! : ' ';
-    this.countCopy(word);
-    this.wordCount++;
-    if (this.parenDepth > 0 || !ROUTINE_START.test(this.words)) return;
-    if (word === 'begin') this.beginDepth++;
-    else if (word === 'case' && this.beginDepth > 0) this.beginDepth++; // CASE has an END too
-    else if (word === 'end' && this.beginDepth > 0) this.beginDepth--;
-  }
-
-  private countCopy(word: string): void {
-    if (this.wordCount === 0) this.isCopy = this.parenDepth === 0 && word === 'copy';
-    if (this.parenDepth > 0) return;
-    if (this.isCopy && this.lastWord === 'from') {
-      if (word === 'stdin' || word === 'stdout') this.copiesIn++; // PostgreSQL takes either for both
-      this.isCopy = false;
+    const { words } = progress;
+    if (words.length < FIRST_WORDS) {
+      const isSource = words[0] === 'copy' && words.indexOf('from') === words.length - 1;
+      if (isSource && (word === 'stdin' || word === 'stdout')) this.copiesIn++; // PostgreSQL takes either for both
+      progress.words = [...words, word];
     }
-    this.lastWord = word;
+    if (word !== 'begin' && progress.beginDepth === 0) return;
+    if (!ROUTINE_START.test(words.join(' '))) return;
+    // CASE has an END too.
+    if (word === 'begin' || word === 'case') progress.beginDepth++;
+    else if (word === 'end') progress.beginDepth--;
   }
 
   /** One token within a quote or a comment. */

@@ -3,7 +3,9 @@ import fs from 'node:fs';
 import os from 'node:os';
 import path from 'node:path';
 import { errnoWords } from '../../base/errors.js';
+import { readLimited } from '../../base/user-file.js';
 import { canonicalPath, expandTilde, runShell } from '../io.js';
+import { STATEMENT_BYTES_MAX } from '../line-source.js';
 import type { Session } from '../session.js';
 import { bytesOf } from '../../pgwire/text/text.js';
 
@@ -37,7 +39,7 @@ export async function editText(
     }
     if (status !== 0) return null; // the editor has said why
     const isChanged = modified(file) !== before;
-    return { text: isChanged ? session.decode(fs.readFileSync(file)) : text, isChanged };
+    return { text: isChanged ? session.decode(readLimited(file, STATEMENT_BYTES_MAX)) : text, isChanged };
   } catch (err) {
     session.error(`${file}: ${errnoWords(err)}`);
     return null;
