@@ -52,6 +52,8 @@ function tooLong(session: Session, what: 'line' | 'statement'): PsqlExit {
   return new PsqlExit(EXIT_FAILURE);
 }
 
+const LOOSE_LINE_BYTES = 64;
+
 export class MainLoop {
   readonly conditions = new ConditionalStack();
   query: QueryBuffer = { text: '' };
@@ -63,6 +65,7 @@ export class MainLoop {
   /** Lines of the command being typed. */
   private typed: string[] = [];
   private eofCount = 0;
+  private looseLines = 0;
 
   constructor(
     private readonly session: Session,
@@ -163,16 +166,18 @@ export class MainLoop {
     if (this.query.text.length + line.length > STATEMENT_BYTES_MAX) throw tooLong(session, 'statement');
     let addedNewline = -1;
     if (this.query.text !== '') {
-      this.query.text += '\n';
+      // Each appended line takes memory of its own until join() copies them all into one piece.
+      const isDue = ++this.looseLines * LOOSE_LINE_BYTES > this.query.text.length;
+      this.query.text = isDue ? [this.query.text, ''].join('\n') : `${this.query.text}\n`;
+      if (isDue) this.looseLines = 0;
       addedNewline = this.query.text.length;
     }
     let input = new ScanInput(line);
     this.success = true;
     for (;;) {
-      const before = this.query.text.length;
-      const { result, prompt } = scanner.scan(input, this.query, session.standardStrings);
+      const { result, prompt, newlines } = scanner.scan(input, this.query, session.standardStrings);
       this.prompt = prompt;
-      session.statementLine += this.query.text.slice(before).split('\n').length - 1;
+      session.statementLine += newlines;
       if (result === 'eol') session.statementLine++;
       if (result === 'semicolon' || (result === 'eol' && session.settings.singleLine)) {
         if (this.conditions.isActive) {

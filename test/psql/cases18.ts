@@ -1,5 +1,5 @@
 /** Cases for the features that psql gained or changed after version 15. */
-import { c, script, type Case } from './cases.js';
+import { c, opts, script, type Case } from './cases.js';
 import { COMMANDS_18 } from './describe-cases.js';
 
 const pipelines: Case[] = [
@@ -231,6 +231,91 @@ const others: Case[] = [
   ),
 ];
 
+const SEATS = 'create temp table seat (id int unique deferrable initially deferred);\n\\startpipeline\n';
+const TWICE = 'insert into seat values (1), (1);\n';
+const COUNTS = '\\echo :ERROR :PIPELINE_COMMAND_COUNT :PIPELINE_SYNC_COUNT :PIPELINE_RESULT_COUNT\n';
+/** Far more than a pipe holds. */
+const MUCH = 'select generate_series(1, 200000)';
+const COPY_SKIPPED = "\nselect 'data';\n\\.\nselect 1/0;\n";
+
+/** What minor releases have fixed, and its relatives. */
+const fixes: Case[] = [
+  script(
+    'the key of \\unrestrict is not expanded',
+    "\\set k key\n\\restrict :k\n\\unrestrict `echo key`\n\\unrestrict :k\n\\unrestrict 'key'\n\\unrestrict key ;\r\n\\echo free\n" +
+      '\\if false\n\\unrestrict x \\else\n\\echo taken\n\\endif\n',
+  ),
+  ...[
+    '',
+    '\\syncpipeline\n',
+    '\\syncpipeline\nselect 2;\n',
+    `\\syncpipeline\n\\getresults\n${COUNTS}`,
+  ].flatMap((between) =>
+    ['0', '1'].map((stops) =>
+      script(
+        `an error at a pipeline's sync, ON_ERROR_STOP=${stops}: ${JSON.stringify(between)}`,
+        `${SEATS}${TWICE}${between}\\endpipeline\n${COUNTS}select count(*) from seat;\n`,
+        `-vON_ERROR_STOP=${stops}`,
+      ),
+    ),
+  ),
+  opts('-o to a command that does not read', ['-o', '|true'], MUCH, 'select 1'),
+  opts('-o to a full disk', ['-o', '/dev/full'], 'select 1'),
+  ...[
+    `${MUCH} \\g |true`,
+    `copy (${MUCH}) to stdout \\g |true`,
+    `\\o |true\ncopy (${MUCH}) to stdout;`,
+    `\\copy (${MUCH}) to program 'true'`,
+    'select 1 \\g /dev/full',
+    'select 1 \\w /dev/full',
+  ].map((line) =>
+    script(`lost output stops a script: ${line}`, `${line}\n\\echo after\n`, '-vON_ERROR_STOP=1'),
+  ),
+  script(
+    'a branch not taken leaves no trace in the scanner',
+    '\\if false\ncreate function f() begin\n\\endif\nselect 1;\nselect 2;\n\\if false\ncopy t from stdin;\n\\endif\nselect 3;\nselect 4;\n',
+    '-e',
+  ),
+  script('data of a \\copy with an open parenthesis', `\\copy pg_class from stdin (csv${COPY_SKIPPED}`),
+  script(
+    'data of a COPY that is only parsed',
+    `create temp table t (a int);\ncopy t from stdin \\parse s${COPY_SKIPPED}`,
+  ),
+  script(
+    'a COPY that was not asked for',
+    'create temp table t (a text);\ncopy t from stdin \\parse s\n\\.\nselect 1 \\bind_named s \\g\nselect 2;\n',
+  ),
+  script(
+    'a long line of COPY data that ends like the mark',
+    `create temp table t (a text);\ncopy t from stdin csv;\n${'x'.repeat(200_000)}\\.\n\\.\nselect length(a), 1/0 from t;\nselect length(a) from t;\n`,
+    '-f-',
+  ),
+  script(
+    'a statement of many lines',
+    `select count(*) from (values (0)\n${`, (1) /* ${'x'.repeat(60)} */\n`.repeat(60_000)}) v;\n`,
+  ),
+  script(
+    '\\l+ for a role that may read all statistics',
+    'begin;\ncreate role watcher in role pg_read_all_stats;\nrevoke connect on database template1 from public;\nset role watcher;\n\\l+ template1\nrollback;\n',
+  ),
+  script(
+    '\\lo_export with bytea_output = escape',
+    "set bytea_output = escape;\nselect lo_from_bytea(77, 'some text\\012');\n\\lo_export 77 object.txt\n\\! cat object.txt\n\\lo_unlink 77\n",
+  ),
+  c(
+    'WATCH_INTERVAL out of range',
+    ...["''", '1e500', '1e-500', '2e6', '0e5'].map((text) => `\\set WATCH_INTERVAL ${text}`),
+  ),
+  {
+    ...opts(
+      'the separator of CSV within a character',
+      ['--csv', '-Pcsv_fieldsep=|'],
+      "select U&'\\30DD' as a, U&'\\30DE' as b",
+    ),
+    env: { PGCLIENTENCODING: 'SJIS' },
+  },
+];
+
 export const CATALOG_CASES: Case[] = [
   ...COMMANDS_18.map((command) => c(command, command)),
   c(
@@ -257,4 +342,11 @@ export const CATALOG_CASES: Case[] = [
   ),
 ];
 
-export const CASES_18: Case[] = [...pipelines, ...prepared, ...encodings, ...others, ...CATALOG_CASES];
+export const CASES_18: Case[] = [
+  ...pipelines,
+  ...prepared,
+  ...encodings,
+  ...others,
+  ...fixes,
+  ...CATALOG_CASES,
+];

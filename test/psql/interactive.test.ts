@@ -210,6 +210,23 @@ describe('psql at a terminal', function () {
     await second.done;
   });
 
+  it('reads only the end of a huge history, and nothing of a device', async () => {
+    const file = temp.path('huge-history');
+    fs.writeFileSync(file, '');
+    fs.truncateSync(file, 2 ** 32);
+    fs.appendFileSync(file, '\nselect 6 * 7;\n');
+    const huge = new Terminal(['-q', '-At'], { ...env, PSQL_HISTORY: file });
+    await huge.until('postgres=# ');
+    huge.type('\x1b[A\r');
+    await huge.until('42\npostgres=# ');
+    huge.type('\\q\r');
+    await huge.done;
+    const device = new Terminal(['-q', '-At'], { ...env, PSQL_HISTORY: '/dev/zero' });
+    await device.until('could not read history from file "/dev/zero": not a regular file\npostgres=# ');
+    device.type('\\q\r');
+    await device.done;
+  });
+
   it('accepts several pasted lines at once', async () => {
     const term = new Terminal(['-q', '-At'], env);
     await term.until('postgres=# ');

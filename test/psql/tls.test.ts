@@ -135,6 +135,32 @@ describe('sslmode', function () {
     await certified('sslmode=verify-full', home, { stdout: 't\n' });
   });
 
+  it('a file that cannot be used never turns a check off', async () => {
+    const HOME = temp.path('home');
+    const refused = (string: string, says: RegExp, runs?: (typeof runOurs)[]): Promise<void> =>
+      certified(`sslmode=require ${string}`, { HOME }, { stdout: '', says }, runs);
+    await refused(`sslrootcert=${temp.dir}`, /could not read root certificate file/);
+    await refused('sslrootcert=/dev/null', /could not read root certificate file/);
+    await refused(`sslkey=${temp.dir}`, /is not a regular file/);
+    await refused(`sslkey=${temp.path('absent')}`, /certificate present, but not private key file/);
+    const open = temp.path('open.key');
+    await fs.copyFile(path.join(HOME, '.postgresql/postgresql.key'), open);
+    await fs.chmod(open, 0o644);
+    await refused(`sslkey=${open}`, /has group or world access/);
+    // An empty value means the usual file.
+    await certified("sslmode=verify-full sslrootcert='' sslcert='' sslkey=''", { HOME }, { stdout: 't\n' });
+    // libpq ignores a list that it cannot read, and reads a device for ever.
+    await refused(`sslcrl=${temp.dir}`, /revocation list file .*: Is a directory/, [runOurs]);
+    for (const name of ['sslrootcert', 'sslcert', 'sslcrl'])
+      await refused(`${name}=/dev/zero`, /larger than the limit/, [runOurs]);
+    const huge = temp.path('huge.pgpass');
+    await fs.writeFile(huge, '', { mode: 0o600 });
+    await fs.truncate(huge, 2 ** 32);
+    await refused(`user=scram passfile=${huge}`, /WARNING: password file .* larger than the limit/, [
+      runOurs,
+    ]);
+  });
+
   it('the variables that demand security admit and refuse what they do in libpq', async () => {
     const home = temp.path('home');
     const cases: [string, Record<string, string>, string | RegExp][] = [

@@ -14,7 +14,7 @@ import { MORE_CASES, MORE_FILES, MORE_OUTPUT_CASES, MORE_SETUP } from './more-ca
 import { RAW_CASES, RAW_FILES } from './raw-cases.js';
 import { OUTPUT_CASES } from './output-cases.js';
 import { COMMANDS_18, DESCRIBE_CASES, SETUP } from './describe-cases.js';
-import { baseEnv, runOurs } from './harness.js';
+import { baseEnv, runOurs, type Transcript } from './harness.js';
 import { useDirectory } from '../helpers/fixture.js';
 
 describe('psql transcripts', function () {
@@ -49,6 +49,43 @@ describe('psql transcripts', function () {
   for (const invocation of [...OUTPUT_CASES, ...DESCRIBE_CASES, ...MORE_OUTPUT_CASES])
     compares(invocation, true);
   for (const invocation of [...CASES, ...CASES_18, ...MORE_CASES, ...RAW_CASES]) compares(invocation, false);
+
+  describe('that the original cannot show', () => {
+    const run = (stdin: string, ...args: string[]): Promise<Transcript> =>
+      runOurs({ args: ['-XqAt', ...args], stdin }, baseEnv(server!));
+
+    it('as it fixes them only in 18.7', async () => {
+      assert.equal((await run('\\getresults -1\nselect 1;\n')).stdout, '1\n');
+      const query = 'create temp table t (a int); copy t from stdin; copy t from stdin; select sum(a) from t';
+      assert.deepEqual(await run('1\n\\.\n2\n\\.\n', '-c', query), { stdout: '3\n', stderr: '', status: 0 });
+    });
+
+    it('as it does not report the failure', async () => {
+      const twice = 'insert into seat values (1), (1);\n';
+      const table = 'create temp table seat (id int unique deferrable initially deferred);\n';
+      const { stderr } = await run(
+        `${table}\\startpipeline\n${twice}\\syncpipeline\n${twice}\\endpipeline\n`,
+      );
+      assert.equal(stderr.match(/duplicate key/g)?.length, 2, stderr);
+      const lost = {
+        stdout: '',
+        stderr: 'could not print result table: No space left on device\n',
+        status: 1,
+      };
+      for (const args of [
+        ['-c', '\\dn'],
+        ['-vFETCH_COUNT=1', '-c', 'values (1), (2)'],
+      ])
+        assert.deepEqual(await run('', '-o/dev/full', ...args), lost);
+    });
+
+    it('as it would read for ever', async () => {
+      const stderr = 'psql:/dev/zero: error: line is longer than the limit of 500 MiB\n';
+      assert.deepEqual(await run('', '-f/dev/zero'), { stdout: '', stderr, status: 1 });
+      const answer = await run('x'.repeat(17 * 1024 * 1024), '-W', '-l');
+      assert.match(answer.stderr, /input line is longer than the limit of 16 MiB/);
+    });
+  });
 
   it('are the same under a hostile search_path', async () => {
     await server!.sql(

@@ -83,8 +83,8 @@ async function watch(session: Session, query: string, options: WatchOptions): Pr
     });
     if (status <= 0 || --left <= 0) break;
     const until = started + seconds * 1000;
-    while (!session.cancelPressed && performance.now() < until)
-      await sleep(Math.min(POLL_MS, until - performance.now()));
+    for (let now = performance.now(); now < until && !session.cancelPressed; now = performance.now())
+      await sleep(Math.min(POLL_MS, until - now));
     if (session.cancelPressed) break;
   }
   session.say('\n');

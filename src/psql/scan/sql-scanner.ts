@@ -60,6 +60,7 @@ const NOT_SINGLE = /[^']+/y;
 const NOT_DOUBLE = /[^"]+/y;
 const NOT_ESCAPE = /[^\\']+/y;
 
+const PIECE_TOKENS = 4096;
 /** The first words of a statement tell its kind; "copy binary db.schema.name from stdin" has the most. */
 const FIRST_WORDS = 8;
 const ROUTINE_START = /^create (?:or replace )?(?:function|procedure)(?: |$)/;
@@ -79,6 +80,8 @@ export class SqlScanner {
   private stringState: State = 'string';
   private commentDepth = 0;
   private dollarTag = '';
+  /** The statement has text before the piece that is being scanned. */
+  private hasText = false;
   /** \if saves it, and restores it after a branch that was not taken. */
   progress: Progress = { ...NO_PROGRESS };
   /** Statements so far that ask for data from where commands come from, by their words: COPY ... FROM STDIN. */
@@ -102,13 +105,22 @@ export class SqlScanner {
     input: ScanInput,
     buffer: QueryBuffer,
     standardStrings: boolean,
-  ): { result: ScanResult; prompt: PromptKind } {
-    while (!input.atEnd) {
-      const stop =
-        this.state === 'initial' ? this.plain(input, buffer, standardStrings) : this.quoted(input, buffer);
-      if (stop) return { result: stop, prompt: 'ready' };
+  ): { result: ScanResult; prompt: PromptKind; newlines: number } {
+    let stop: ScanResult | null = null;
+    let newlines = 0;
+    while (!stop && !input.atEnd) {
+      // To search a string that was built by appending, V8 first copies it into one piece. That frees the memory of
+      // the tokens, but for the whole statement it would take quadratic time.
+      const piece = { text: '' };
+      this.hasText = buffer.text !== '';
+      for (let tokens = 0; tokens < PIECE_TOKENS && !stop && !input.atEnd; tokens++)
+        stop =
+          this.state === 'initial' ? this.plain(input, piece, standardStrings) : this.quoted(input, piece);
+      for (let at = piece.text.indexOf('\n'); at >= 0; at = piece.text.indexOf('\n', at + 1)) newlines++;
+      buffer.text += piece.text;
     }
-    return this.atLineEnd(buffer);
+    const { result, prompt } = stop ? ({ result: stop, prompt: 'ready' } as const) : this.atLineEnd(buffer);
+    return { result, prompt, newlines };
   }
 
   private atLineEnd(buffer: QueryBuffer): { result: ScanResult; prompt: PromptKind } {
@@ -135,7 +147,7 @@ export class SqlScanner {
   private plain(input: ScanInput, buffer: QueryBuffer, standardStrings: boolean): ScanResult | null {
     let token = input.match(WHITESPACE);
     if (token !== null) {
-      if (buffer.text !== '') buffer.text += token; // nothing but space before a statement is kept
+      if (this.hasText || buffer.text !== '') buffer.text += token; // nothing but space before a statement is kept
       return null;
     }
     if (this.opens(input, buffer, standardStrings)) return null;
