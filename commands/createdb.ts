@@ -1,10 +1,23 @@
 import { Args, Flags } from '@oclif/core';
 import pg from 'pg';
-import { clientFlags, connectForDatabase } from '../src/cli/flags/client-flags.js';
+import { clientFlags, connectForDatabase, quoteName } from '../src/cli/flags/client-flags.js';
 import { AuroraCommand } from '../src/cli/command.js';
+import { DbError } from '../src/base/errors.js';
 import { runSql } from '../src/cluster/computes/run-sql.js';
 
-const { escapeIdentifier, escapeLiteral } = pg;
+const { escapeLiteral } = pg;
+
+function literal(text: string | undefined): string | undefined {
+  return text === undefined ? undefined : escapeLiteral(text);
+}
+
+/** Throws USAGE_BAD_OPTION, in the words of PostgreSQL's createdb. */
+async function checkEncoding(client: pg.Client, name: string): Promise<void> {
+  const { rows } = await client.query<{ id: number }>('SELECT pg_catalog.pg_char_to_encoding($1) AS id', [
+    name,
+  ]);
+  if (rows[0]!.id < 0) throw new DbError('USAGE_BAD_OPTION', `"${name}" is not a valid encoding name`);
+}
 
 export default class Createdb extends AuroraCommand {
   static override summary = 'Create a database.';
@@ -58,35 +71,33 @@ export default class Createdb extends AuroraCommand {
     const name = args.dbname ?? process.env['PGDATABASE'] ?? process.env['PGUSER'] ?? flags.username;
     const client = await connectForDatabase(flags, name, 'createdb');
     try {
-      const dbname = name ?? client.user ?? 'postgres';
+      const dbname = await quoteName(client, name ?? client.user ?? 'postgres');
+      if (flags.encoding !== undefined) await checkEncoding(client, flags.encoding);
+      const identifier = async (text?: string): Promise<string | undefined> =>
+        text === undefined ? undefined : quoteName(client, text);
       const options: [string, string | undefined][] = [
-        ['OWNER', flags.owner && escapeIdentifier(flags.owner)],
-        ['TABLESPACE', flags.tablespace && escapeIdentifier(flags.tablespace)],
-        ['ENCODING', flags.encoding && escapeLiteral(flags.encoding)],
-        ['STRATEGY', flags.strategy && escapeLiteral(flags.strategy)],
-        ['TEMPLATE', flags.template && escapeIdentifier(flags.template)],
-        ['LOCALE', flags.locale && escapeLiteral(flags.locale)],
-        ['BUILTIN_LOCALE', flags['builtin-locale'] && escapeLiteral(flags['builtin-locale'])],
-        ['LC_COLLATE', flags['lc-collate'] && escapeLiteral(flags['lc-collate'])],
-        ['LC_CTYPE', flags['lc-ctype'] && escapeLiteral(flags['lc-ctype'])],
+        ['OWNER', await identifier(flags.owner)],
+        ['TABLESPACE', await identifier(flags.tablespace)],
+        ['ENCODING', literal(flags.encoding)],
+        ['STRATEGY', await identifier(flags.strategy)],
+        ['TEMPLATE', await identifier(flags.template)],
+        ['LOCALE', literal(flags.locale)],
+        ['BUILTIN_LOCALE', literal(flags['builtin-locale'])],
+        ['LC_COLLATE', literal(flags['lc-collate'])],
+        ['LC_CTYPE', literal(flags['lc-ctype'])],
         ['LOCALE_PROVIDER', flags['locale-provider']],
-        ['ICU_LOCALE', flags['icu-locale'] && escapeLiteral(flags['icu-locale'])],
-        ['ICU_RULES', flags['icu-rules'] && escapeLiteral(flags['icu-rules'])],
+        ['ICU_LOCALE', literal(flags['icu-locale'])],
+        ['ICU_RULES', literal(flags['icu-rules'])],
       ];
       const clauses = options
         .filter(([, value]) => value !== undefined)
         .map(([key, value]) => ` ${key} ${value}`);
       const echo = flags.echo ? (sql: string): void => this.log(sql) : undefined;
-      await runSql(
-        client,
-        `CREATE DATABASE ${escapeIdentifier(dbname)}${clauses.join('')};`,
-        'database creation failed',
-        echo,
-      );
+      await runSql(client, `CREATE DATABASE ${dbname}${clauses.join('')};`, 'database creation failed', echo);
       if (args.description !== undefined) {
         await runSql(
           client,
-          `COMMENT ON DATABASE ${escapeIdentifier(dbname)} IS ${escapeLiteral(args.description)};`,
+          `COMMENT ON DATABASE ${dbname} IS ${escapeLiteral(args.description)};`,
           'comment creation failed (database was created)',
           echo,
         );

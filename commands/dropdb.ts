@@ -1,7 +1,6 @@
 import { createInterface } from 'node:readline';
 import { Args, Flags } from '@oclif/core';
-import pg from 'pg';
-import { clientFlags, connectForDatabase } from '../src/cli/flags/client-flags.js';
+import { clientFlags, connectForDatabase, quoteName } from '../src/cli/flags/client-flags.js';
 import { AuroraCommand } from '../src/cli/command.js';
 import { runSql } from '../src/cluster/computes/run-sql.js';
 import { DbError } from '../src/base/errors.js';
@@ -30,7 +29,7 @@ export default class Dropdb extends AuroraCommand {
     if (flags.interactive && !(await this.confirmed(args.dbname))) return;
     const client = await connectForDatabase(flags, args.dbname, 'dropdb');
     try {
-      const sql = `DROP DATABASE ${flags['if-exists'] ? 'IF EXISTS ' : ''}${pg.escapeIdentifier(args.dbname)}${flags.force ? ' WITH (FORCE)' : ''};`;
+      const sql = `DROP DATABASE ${flags['if-exists'] ? 'IF EXISTS ' : ''}${await quoteName(client, args.dbname)}${flags.force ? ' WITH (FORCE)' : ''};`;
       await runSql(client, sql, 'database removal failed', flags.echo ? (text) => this.log(text) : undefined);
     } finally {
       await client.end();

@@ -158,7 +158,7 @@ describe('over the lifecycle of a cluster,', function () {
   it("createdb and dropdb print PostgreSQL's messages", async () => {
     assert.match(
       await ok('createdb', '-e', 'shop', 'the shop'),
-      /CREATE DATABASE "shop";\nCOMMENT ON DATABASE "shop" IS 'the shop';/,
+      /CREATE DATABASE shop;\nCOMMENT ON DATABASE shop IS 'the shop';/,
     );
     await fails(
       1,
@@ -172,7 +172,8 @@ describe('over the lifecycle of a cluster,', function () {
       'dropdb',
       'none',
     );
-    await ok('dropdb', '--if-exists', 'none');
+    await fails(1, /createdb: error: "latin" is not a valid encoding name/, 'createdb', '-E', 'latin', 'x');
+    assert.equal(await ok('dropdb', '-e', '--if-exists', 'user'), 'DROP DATABASE IF EXISTS "user";\n');
   });
 
   it('inspect wal prints the live WAL, and the same from a node and from pg_wal', async () => {

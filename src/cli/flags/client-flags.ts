@@ -90,3 +90,9 @@ export async function connectForDatabase(
     }
   return connectWith(flags, 'template1', applicationName);
 }
+
+/** Quotes a name only where it needs quotes, as PostgreSQL's programs do. The server knows its key words. */
+export async function quoteName(client: pg.Client, name: string): Promise<string> {
+  const { rows } = await client.query<{ name: string }>('SELECT pg_catalog.quote_ident($1) AS name', [name]);
+  return rows[0]!.name;
+}
