@@ -3,12 +3,15 @@ import { AuroraCommand, clusterFlag } from '../../src/cli/command.js';
 import { lsnFlag, outputWriter, untilInterrupted } from '../../src/cli/flags/inspect-flags.js';
 import { dumpWal, type DumpOptions } from '../../src/inspect/wal/dump.js';
 import { openWalInput, rmgrList, walFilter, type WalInput } from '../../src/inspect/wal/input.js';
+import { pageSaver } from '../../src/inspect/wal/saved-pages.js';
 import type { WalSummary } from '../../src/inspect/wal/summary.js';
 
 export default class InspectWal extends AuroraCommand {
-  static override usage = ['inspect wal [PATH] [OPTION]...'];
+  static override usage = ['inspect wal [PATH [ENDSEG]] [OPTION]...'];
   static override summary = 'Print WAL, one line per record, as pg_waldump does.';
   static override description = `Without PATH, prints the committed WAL of the running volume that -D or AURORA_HOME names. PATH may be the directory of a storage node or its "log" subdirectory (the node may be running; nothing is changed), or a pg_wal directory, data directory or segment file of any PostgreSQL 18.
+
+Computes write messages of their own (resource manager LogicalMessage), which are described instead of being printed in hex. "aurora.file" stores a configuration file or other state. "aurora.blocks" stores pages that PostgreSQL does not log: free space maps, init forks, and at a clean stop those of unlogged tables. "aurora.cache", "aurora.sequences" and "aurora_follower" are empty, and only mark a position.
 
 With --verify, records are replayed instead of printed, and each page is compared with the image that PostgreSQL put into the record (wal_consistency_checking = all). Replay starts from the pages of --base, a copy of the data directory made while the server was stopped. Without --base it starts from the pages of the volume or stopped node that the WAL belongs to; if there are none, the first image of each page is trusted. The output has the number of records of each type, the number of pages compared, and both pages and the record of each mismatch. All records are replayed; --start, --end, --limit and the filters select those that are checked.
 
@@ -28,6 +31,7 @@ Exit status: 0 at the requested end or the end of the committed WAL, 1 if the WA
       ignoreStdin: true,
       description: "storage node's directory, pg_wal directory or segment file",
     }),
+    endseg: Args.string({ ignoreStdin: true, description: 'last segment file, if PATH is the first' }),
   };
   static override flags = {
     ...clusterFlag,
@@ -36,7 +40,28 @@ Exit status: 0 at the requested end or the end of the committed WAL, 1 if the WA
       description:
         'start at this LSN (default: the first complete record; with --follow, the end of the WAL)',
     }),
-    end: lsnFlag({ char: 'e', description: 'stop at this LSN' }),
+    end: lsnFlag({ char: 'e', description: 'stop after the last record that ends by this LSN' }),
+    path: Flags.string({
+      char: 'p',
+      description: 'directory to read, or to find the named segment files in',
+      helpValue: 'DIRECTORY',
+    }),
+    timeline: Flags.integer({
+      char: 't',
+      description: 'timeline to read from a directory of segment files (default: the newest)',
+      helpValue: 'TLI',
+      min: 1,
+      max: 0xffffffff,
+    }),
+    'bkp-details': Flags.boolean({
+      char: 'b',
+      description: 'print a line with details for each block reference',
+    }),
+    'save-fullpage': Flags.string({
+      description: 'save the page images of the records in this new or empty directory',
+      helpValue: 'DIRECTORY',
+      exclusive: ['verify'],
+    }),
     rmgr: Flags.string({
       char: 'r',
       description: 'only records of this resource manager; may be repeated; "list" lists them',
@@ -118,9 +143,10 @@ Exit status: 0 at the requested end or the end of the committed WAL, 1 if the WA
     const { args, flags } = await this.parse(InspectWal);
     if (flags.rmgr?.includes('list')) return this.log(rmgrList());
     const matches = walFilter({ ...flags, rmgrs: flags.rmgr, fullPage: flags.fullpage });
+    const { path: directory, timeline, start, 'save-fullpage': pages } = flags;
     const input = await openWalInput(
-      args.path,
-      args.path === undefined ? this.requireCluster(flags.pgdata) : undefined,
+      { path: args.path, lastSegment: args.endseg, directory, timeline, start },
+      () => this.requireCluster(flags.pgdata),
     );
     try {
       await untilInterrupted(async (signal) => {
@@ -133,7 +159,9 @@ Exit status: 0 at the requested end or the end of the committed WAL, 1 if the WA
         };
         if (flags.verify) return verify(input, given);
         const stats = flags.stats as 'rmgr' | 'record' | undefined;
-        return dumpWal(input, { ...given, stats, summary: await chosenSummary(flags) });
+        const savePages = pages === undefined ? undefined : pageSaver(pages);
+        const summary = await chosenSummary(flags);
+        return dumpWal(input, { ...given, stats, summary, savePages, hasDetails: flags['bkp-details'] });
       });
     } finally {
       await input.source.close?.();

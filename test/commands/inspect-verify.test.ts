@@ -3,8 +3,11 @@
  * status.
  */
 import assert from 'node:assert/strict';
+import { execFile } from 'node:child_process';
 import { promises as fs } from 'node:fs';
 import path from 'node:path';
+import { promisify } from 'node:util';
+import { findPostgres } from '../../src/postgres/install.js';
 import { formatLsn, lsn, type Lsn } from '../../src/engine/lsn.js';
 import { segmentFileName } from '../../src/engine/wal/segments.js';
 import { alterLog } from '../engine/redo/support/alter.js';
@@ -89,6 +92,58 @@ describe('aurora inspect wal --verify', function () {
     assert.match(stdout, new RegExp(`^${log.records.length + 1} records from .* to `, 'm'));
     assert.match(stdout, /^base: data directory .* as of LSN 0\/[0-9A-F]+$/m);
     assert.match(stdout, /^\d+ pages compared, all as PostgreSQL made them$/m);
+  });
+
+  it('without --verify, selects and prints what pg_waldump does', async () => {
+    const { bindir } = await findPostgres();
+    const original = (args: string[]): Promise<{ stdout: string }> =>
+      promisify(execFile)(path.join(bindir, 'pg_waldump'), args, { maxBuffer: 2 ** 28 });
+    const [first, last] = [segmentAt(log.importLsn), segmentAt(lastLsn)];
+    // The end lies within the last record.
+    const range = [
+      '-s',
+      formatLsn(log.importLsn),
+      '-e',
+      formatLsn(lsn(lastLsn + 8)),
+      '-r',
+      'Btree',
+      '-r',
+      'XLOG',
+    ];
+    const images = (name: string): string[] => [
+      '-q',
+      '-n5',
+      '--save-fullpage',
+      temp.path(name),
+      path.join(wal(), first),
+    ];
+    for (const args of [
+      ['--path', log.finalDir, '-t', '1', ...range],
+      ['-b', ...range, path.join(wal(), first), last],
+      ['-z', '-r', 'Btree', '-s', formatLsn(log.importLsn), '-p', log.finalDir, first],
+    ]) {
+      const [theirs, ours] = await Promise.all([original(args), aurora(['inspect', 'wal', ...args])]);
+      assert.deepEqual([ours.status, ours.stderr, ours.stdout], [0, '', theirs.stdout], args.join(' '));
+    }
+    await original(['-w', ...images('theirs')]);
+    succeeded(await aurora(['inspect', 'wal', '-w', ...images('ours')]));
+    const saved = async (name: string): Promise<unknown[]> =>
+      Promise.all(
+        (await fs.readdir(temp.path(name))).map(async (file) => [
+          file,
+          await fs.readFile(path.join(temp.path(name), file)),
+        ]),
+      );
+    assert.deepEqual(await saved('ours'), await saved('theirs'));
+    for (const [args, says] of [
+      [images('ours'), /exists but is not empty/],
+      [[path.join(wal(), last), first], /ENDSEG .* is before STARTSEG/],
+      [['-s', formatLsn(lastLsn), path.join(wal(), first)], /is not inside file/],
+      [['-t', '2', wal()], /no WAL segment files of timeline 2/],
+    ] as const) {
+      const { status, stderr } = await aurora(['inspect', 'wal', ...args]);
+      assert.deepEqual([status, says.test(stderr)], [1, true], stderr);
+    }
   });
 
   it('prints the same as JSON', async () => {

@@ -192,11 +192,12 @@ function headOf(rec: WalRecord): string {
 }
 
 /** Like formatRecord(), with the caller's form of the record's description. */
-export function lineWith(rec: WalRecord, desc: string): string {
+export function lineWith(rec: WalRecord, desc: string, hasDetails = false): string {
   let line =
     `${headOf(rec)}, lsn: ${paddedLsn(rec.startLsn)}, prev ${paddedLsn(rec.prevLsn)}, ` +
     `desc: ${recordTypeName(rec.rmid, rec.info)} ${desc}`;
-  for (const block of rec.blocks) line += shortBlockRef(block);
+  for (const block of rec.blocks)
+    line += hasDetails ? `\n\t${detailedBlockRef(block)}` : shortBlockRef(block);
   return line;
 }
 

@@ -45,6 +45,8 @@ export interface WalReaderOptions {
   start?: Lsn;
   /** Stop before the first record at or after this LSN. */
   end?: Lsn;
+  /** Also leave out a record that begins before `end` and continues beyond it, as pg_waldump does. */
+  isEndStrict?: boolean;
   /** At the end of the WAL, wait for more (until `signal` fires). */
   follow?: boolean;
   signal?: AbortSignal;
@@ -93,6 +95,11 @@ export class WalReader {
   /** End of the last record returned. */
   get position(): Lsn {
     return this.decoder?.position ?? this.from;
+  }
+
+  /** That of the last page that was read; 0 before the first. */
+  get timeline(): number {
+    return this.decoder?.timeline ?? 0;
   }
 
   /**
@@ -151,7 +158,13 @@ export class WalReader {
     const decoder = this.decoder;
     if (this.hasMore) return { batch, end: this.decode(decoder, batch) };
     const begin = decoder.pushedLsn;
-    const bytes = await this.source.read(begin, (begin + READ_BYTES) as Lsn);
+    const last = this.options.isEndStrict ? this.limit : Infinity;
+    if (begin >= last)
+      return {
+        batch,
+        end: { lsn: decoder.position, kind: 'limit', reason: `reached ${formatLsn(this.limit)}` },
+      };
+    const bytes = await this.source.read(begin, Math.min(begin + READ_BYTES, last) as Lsn);
     if (bytes.length === 0)
       return {
         batch,

@@ -6,8 +6,10 @@ import { describeRecord, descriptionOf, imageBytes, lineWith } from '../../engin
 import { WalReader, type WalEnd } from '../../engine/wal/reader.js';
 import { forkName } from '../../engine/wal/relation-path.js';
 import { WalStats } from '../../engine/wal/stats.js';
-import { Rmgr, type WalRecord } from '../../engine/wal/types.js';
+import type { WalRecord } from '../../engine/wal/types.js';
 import { tailStart, type WalInput } from './input.js';
+import { ownMessageText } from './own-messages.js';
+import type { SavePages } from './saved-pages.js';
 import type { WalSummary } from './summary.js';
 
 const BATCH_RECORDS = 256;
@@ -29,6 +31,9 @@ export interface DumpOptions {
   summary?: WalSummary | undefined;
   json?: boolean;
   quiet?: boolean;
+  /** A line for each block reference. */
+  hasDetails?: boolean;
+  savePages?: SavePages | undefined;
   signal: AbortSignal;
   /** Standard output; resolves when more may be written, to false when the reader has gone. */
   write(text: string): Promise<boolean>;
@@ -51,11 +56,12 @@ export async function dumpWal(input: WalInput, options: DumpOptions): Promise<vo
   const reader = new WalReader(source, {
     start: fromEnd ? await tailStart(source, options) : (options.start ?? input.start),
     end: options.end ?? (options.follow ? undefined : input.end),
+    isEndStrict: true,
     follow: options.follow ?? false,
     signal: options.signal,
     batchRecords: BATCH_RECORDS,
   });
-  const shown = await show(reader, fromEnd ? { ...options, limit: undefined } : options);
+  const shown = await show(reader, source.segmentSize, fromEnd ? { ...options, limit: undefined } : options);
   const end = shown.full ? null : reader.end;
   if (options.summary)
     await options.write(
@@ -63,7 +69,7 @@ export async function dumpWal(input: WalInput, options: DumpOptions): Promise<vo
         ? `${JSON.stringify(options.summary.json(), null, 2)}\n`
         : `${options.summary.text(process.stdout.columns || 80)}\n`,
     );
-  else if (options.stats && shown.stats) await options.write(statsText(shown.stats, options));
+  else if (shown.stats && !options.quiet) await options.write(statsText(shown.stats, options));
   if (end === null || end.kind === 'limit' || end.kind === 'aborted') return;
   const torn =
     input.tornTail ?? (end.kind === 'invalid' || !endsAtRecord(source.end, end) ? end.reason : null);
@@ -91,7 +97,7 @@ interface Shown {
   stats: WalStats | null;
 }
 
-async function show(reader: WalReader, options: DumpOptions): Promise<Shown> {
+async function show(reader: WalReader, segmentSize: number, options: DumpOptions): Promise<Shown> {
   const { matches, limit = Infinity, json = false } = options;
   const { summary } = options;
   const stats = options.stats && !summary ? new WalStats() : null;
@@ -99,18 +105,22 @@ async function show(reader: WalReader, options: DumpOptions): Promise<Shown> {
   let firstLsn = INVALID_LSN;
   let lastLsn = INVALID_LSN;
   for await (const batch of reader.batches()) {
-    if (firstLsn === INVALID_LSN) firstLsn = reportSkipped(batch[0]!, options);
+    if (firstLsn === INVALID_LSN) firstLsn = reportSkipped(batch[0]!, segmentSize, options);
     let lines = '';
     let failure: unknown = null;
     for (const rec of batch) {
       lastLsn = rec.startLsn;
-      if (stats) stats.endLsn = rec.endLsn;
-      if (!matches(rec)) continue;
+      const isMatch = matches(rec);
+      // The range ends with the last record that counts, if there is one.
+      if (stats && (isMatch || count === 0)) stats.endLsn = rec.endLsn;
+      if (!isMatch) continue;
       count += 1;
       try {
         if (summary) summary.add(rec);
         else if (stats) stats.add(rec);
-        else if (!options.quiet) lines += `${json ? jsonText(recordJson(rec)) : recordLine(rec)}\n`;
+        else if (!options.quiet)
+          lines += `${json ? jsonText(recordJson(rec)) : recordLine(rec, options.hasDetails)}\n`;
+        options.savePages?.(rec, reader.timeline);
       } catch (err) {
         failure = err; // shown after the records before it
         break;
@@ -125,12 +135,14 @@ async function show(reader: WalReader, options: DumpOptions): Promise<Shown> {
   return { lastLsn, full: false, stats };
 }
 
-/** Says, as pg_waldump does, that the first record comes later than asked for. */
-function reportSkipped(first: WalRecord, { start, printNotice }: DumpOptions): Lsn {
-  if (start !== undefined && first.startLsn > start)
+/** Says, as pg_waldump does, that the first record comes later than asked for. At a segment's start it always does. */
+function reportSkipped(first: WalRecord, segmentSize: number, { start, printNotice }: DumpOptions): Lsn {
+  if (start !== undefined && first.startLsn > start && start % segmentSize !== 0) {
+    const bytes = first.startLsn - start;
     printNotice(
-      `first record is after ${formatLsn(start)}, at ${formatLsn(first.startLsn)}, skipping over ${first.startLsn - start} bytes`,
+      `first record is after ${formatLsn(start)}, at ${formatLsn(first.startLsn)}, skipping over ${bytes} byte${bytes === 1 ? '' : 's'}`,
     );
+  }
   return first.startLsn;
 }
 
@@ -174,7 +186,7 @@ function recordJson(rec: WalRecord): RecordJson {
     xid: rec.xid,
     totalLength: rec.raw.length,
     recordLength: rec.raw.length - imageBytes(rec),
-    description: shortenFile(desc),
+    description: ownMessageText(rec) ?? desc,
     blocks: rec.blocks.map((ref) => ({
       id: ref.id,
       relation: `${ref.spcOid}/${ref.dbOid}/${ref.relNumber}`,
@@ -186,24 +198,7 @@ function recordJson(rec: WalRecord): RecordJson {
   };
 }
 
-const FILE_PAYLOAD = /(prefix "aurora\.file"); payload \(\d+ bytes\): ([0-9A-F ]+)$/;
-
-/**
- * Formats a record as pg_waldump does, except for our settings files, which would be screenfuls of hex.
- * Throws the same errors as formatRecord.
- */
-export function recordLine(rec: WalRecord): string {
-  const desc = descriptionOf(rec);
-  return lineWith(rec, printable(rec.rmid === Rmgr.LogicalMessage ? shortenFile(desc) : desc));
-}
-
-/** `text` ends with a logical message's description. */
-function shortenFile(text: string): string {
-  return text.replace(FILE_PAYLOAD, (whole, prefix: string, hex: string) => {
-    const content = Buffer.from(hex.replaceAll(' ', ''), 'hex');
-    const headerEnd = content.indexOf(0x0a);
-    const name = /^\{"name":("[^"\\]+")/.exec(content.toString('latin1', 0, Math.max(0, headerEnd)))?.[1];
-    // Any SQL user can write a message with this prefix: one of another form is shown unchanged.
-    return name === undefined ? whole : `${prefix}; file ${name} (${content.length - headerEnd - 1} bytes)`;
-  });
+/** Formats a record as pg_waldump does, except for our own messages. Throws the same errors as formatRecord. */
+function recordLine(rec: WalRecord, hasDetails = false): string {
+  return lineWith(rec, printable(ownMessageText(rec) ?? descriptionOf(rec)), hasDetails);
 }

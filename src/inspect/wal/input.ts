@@ -7,7 +7,7 @@
 import { existsSync, promises as fs } from 'node:fs';
 import path from 'node:path';
 import { DbError, errnoWords, isDbError } from '../../base/errors.js';
-import type { Lsn } from '../../engine/lsn.js';
+import { formatLsn, type Lsn } from '../../engine/lsn.js';
 import { RMGR_RECORD_TYPES, rmgrByName } from '../../engine/wal/describe.js';
 import { LONG_PAGE_HEADER } from '../../engine/wal/format.js';
 import { parsePageHeader } from '../../engine/wal/page-header.js';
@@ -36,17 +36,45 @@ export type WalPlace =
   | { readonly kind: 'node'; readonly dir: string }
   | { readonly kind: 'directory'; readonly dir: string };
 
+/** What the command line names. */
+export interface WalTarget {
+  /** A directory, or the first segment file. */
+  path?: string | undefined;
+  lastSegment?: string | undefined;
+  /** --path: the directory to read, or to find those segments in. */
+  directory?: string | undefined;
+  timeline?: number | undefined;
+  start?: Lsn | undefined;
+}
+
 /**
- * `target` is a path, or else `cluster` is a cluster's directory. Throws USAGE_*, CLUSTER_MISSING,
+ * `cluster` returns the directory of the cluster to read if nothing else is named. Throws USAGE_*, CLUSTER_MISSING,
  * INSPECT_NO_NODE, LOG_*, WAL_NOT_PG18.
  */
-export async function openWalInput(
-  target: string | undefined,
-  cluster: string | undefined,
-): Promise<WalInput> {
-  if (target === undefined) return openVolume(cluster!);
-  const stat = await fs.stat(target).catch(cannotRead(target));
-  if (stat.isFile()) return openSegment(target);
+export async function openWalInput(named: WalTarget, cluster: () => string): Promise<WalInput> {
+  const { path: first, directory } = named;
+  if (first !== undefined) {
+    const file = directory === undefined ? first : segmentIn(directory, first);
+    const stat = await fs.stat(file).catch(cannotRead(file));
+    if (stat.isFile()) return openSegments(file, named);
+    if (named.lastSegment !== undefined) throw notSegment(first);
+  }
+  const target = first ?? directory;
+  const input = await (target === undefined ? openVolume(cluster()) : openDirectory(target, named));
+  if (named.timeline === undefined || input.place.kind === 'directory') return input;
+  await input.source.close?.();
+  throw new DbError('USAGE_WAL_FILTER', 'option --timeline applies only to a directory of segment files');
+}
+
+/** As in pg_waldump, `directory` may be a data directory. */
+function segmentIn(directory: string, file: string): string {
+  const places = [directory, path.join(directory, 'pg_wal')].map((dir) =>
+    path.join(dir, path.basename(file)),
+  );
+  return places.find((place) => existsSync(place)) ?? places[0]!;
+}
+
+async function openDirectory(target: string, { timeline }: WalTarget): Promise<WalInput> {
   if (existsSync(path.join(target, 'cluster.db'))) return openVolume(target);
   if (existsSync(path.join(target, 'identity.db'))) {
     const above = path.resolve(target, '..', '..');
@@ -55,11 +83,12 @@ export async function openWalInput(
   }
   const names = await fs.readdir(target).catch(cannotRead(target));
   if (names.some((name) => /^\d{8}\.log$/.test(name))) return openNodeLog(target);
-  return openDirectory(target);
-}
-
-async function openDirectory(target: string): Promise<WalInput> {
-  const source = await openWalDirectory(target);
+  const source = await openWalDirectory(target, { timeline });
+  // The source would fall back to older timelines alone.
+  const isOwn = (name: string): boolean =>
+    parseSegmentFileName(name, source.segmentSize)?.timeline === timeline;
+  if (timeline !== undefined && !(await fs.readdir(source.dir)).some(isOwn))
+    throw new DbError('USAGE_WAL_DIRECTORY', `no WAL segment files of timeline ${timeline} in ${source.dir}`);
   return { source, place: { kind: 'directory', dir: source.dir } };
 }
 
@@ -84,22 +113,39 @@ async function openNodeLog(dir: string): Promise<WalInput> {
   return { source, place, tornTail: `incomplete write in ${tornTail.file} at offset ${tornTail.offset}` };
 }
 
-async function openSegment(file: string): Promise<WalInput> {
+/** Reads from `file` to the last segment, which is in the same directory and determines the timeline. */
+async function openSegments(file: string, named: WalTarget): Promise<WalInput> {
   const dir = path.dirname(path.resolve(file));
-  const name = path.basename(file);
-  if (!/^[0-9A-F]{24}$/.test(name))
-    throw new DbError('USAGE_WAL_FILE', `"${file}" is not a WAL segment file`, {
-      hint: 'Segment files have 24 hexadecimal digits as name, e.g. 000000010000000000000001.',
-    });
-  const source = await openWalDirectory(dir, { timeline: parseInt(name.slice(0, 8), 16) });
+  const last = path.join(dir, path.basename(named.lastSegment ?? file));
+  await fs.stat(last).catch(cannotRead(last));
+  for (const name of [file, last]) if (!/^[0-9A-F]{24}$/.test(path.basename(name))) throw notSegment(name);
+  const source = await openWalDirectory(dir, { timeline: parseInt(path.basename(last).slice(0, 8), 16) });
   const { segmentSize } = source;
-  const parsed = parseSegmentFileName(name, segmentSize);
-  if (!parsed) {
+  const startOf = (name: string): Lsn => {
+    const parsed = parseSegmentFileName(path.basename(name), segmentSize);
+    if (!parsed) throw new DbError('USAGE_WAL_FILE', `"${name}" is not a segment of ${segmentSize} bytes`);
+    return (parsed.segmentNumber * segmentSize) as Lsn;
+  };
+  try {
+    const [start, end] = [startOf(file), (startOf(last) + segmentSize) as Lsn];
+    if (end <= start) throw new DbError('USAGE_WAL_FILE', `ENDSEG ${last} is before STARTSEG ${file}`);
+    if (named.start !== undefined && (named.start < start || named.start >= start + segmentSize))
+      throw new DbError(
+        'USAGE_WAL_START',
+        `start WAL location ${formatLsn(named.start)} is not inside file "${path.basename(file)}"`,
+        { hint: `To read from there, name the directory: "${dir}".` },
+      );
+    return { source, place: { kind: 'directory', dir }, start, end };
+  } catch (err) {
     await source.close();
-    throw new DbError('USAGE_WAL_FILE', `"${file}" is not a segment of ${segmentSize} bytes`);
+    throw err;
   }
-  const start = (parsed.segmentNumber * segmentSize) as Lsn;
-  return { source, place: { kind: 'directory', dir }, start, end: (start + segmentSize) as Lsn };
+}
+
+function notSegment(file: string): DbError {
+  return new DbError('USAGE_WAL_FILE', `"${file}" is not a WAL segment file`, {
+    hint: 'Segment files have 24 hexadecimal digits as name, e.g. 000000010000000000000001.',
+  });
 }
 
 function cannotRead(target: string): (cause: unknown) => never {

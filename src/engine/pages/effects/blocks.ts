@@ -54,32 +54,43 @@ export async function encodeBlocksMessage(secret: Buffer, blocks: readonly Unlog
   return Buffer.concat([macOf(secret, body), body]);
 }
 
+export interface BlockEntry extends Omit<UnloggedBlock, 'page'> {
+  /** The entry has no page, and `blkno` is the length of the fork. */
+  readonly isLength: boolean;
+}
+
+/** Returns a payload's list, which is not authenticated here, or what is wrong with it. */
+export function entriesOf(payload: Buffer): BlockEntry[] | string {
+  if (payload.length < HEAD) return 'no header';
+  const count = payload.readUInt16LE(MAC_BYTES);
+  if (count > BLOCKS_PER_MESSAGE || payload.length < HEAD + ENTRY_BYTES * count)
+    return `a list of ${count} blocks`;
+  return Array.from({ length: count }, (_, i) => {
+    const word = (offset: number): number => payload.readUInt32LE(HEAD + ENTRY_BYTES * i + offset);
+    const rel = { spcOid: word(0), dbOid: word(4), relNumber: word(8) };
+    return { rel, fork: word(12) & (IS_LENGTH - 1), blkno: word(13), isLength: (word(12) & IS_LENGTH) !== 0 };
+  });
+}
+
 /** Returns the payload's effects, or the reason why it is rejected. */
 export function openBlocksMessage(payload: Buffer, secret: Buffer): Effect[] | string {
   if (payload.length < HEAD) return 'no header';
-  const body = payload.subarray(MAC_BYTES);
-  if (!timingSafeEqual(payload.subarray(0, MAC_BYTES), macOf(secret, body)))
+  if (!timingSafeEqual(payload.subarray(0, MAC_BYTES), macOf(secret, payload.subarray(MAC_BYTES))))
     return 'wrong authentication code';
-  const count = body.readUInt16LE(0);
-  const pagesAt = 2 + ENTRY_BYTES * count;
-  if (count > BLOCKS_PER_MESSAGE || body.length < pagesAt) return `a list of ${count} blocks`;
-  const entries = Array.from({ length: count }, (_, i) => {
-    const word = (offset: number): number => body.readUInt32LE(2 + ENTRY_BYTES * i + offset);
-    const rel = { spcOid: word(0), dbOid: word(4), relNumber: word(8) };
-    return { rel, fork: word(12) & 0xff, blkno: word(13) };
-  });
+  const entries = entriesOf(payload);
+  if (typeof entries === 'string') return entries;
   const pages = unpack(
-    body.subarray(pagesAt),
-    entries.filter(({ fork }) => fork < IS_LENGTH).length * BLCKSZ,
+    payload.subarray(HEAD + ENTRY_BYTES * entries.length),
+    entries.filter(({ isLength }) => !isLength).length * BLCKSZ,
   );
   if (typeof pages === 'string') return pages;
   const effects: Effect[] = [];
   let at = 0;
-  for (const { rel, fork, blkno } of entries) {
-    if (fork >= IS_LENGTH && fork < IS_LENGTH + ForkNumber.init)
-      effects.push({ kind: 'unloggedLength', rel, fork: fork - IS_LENGTH, nblocks: blkno });
-    else if (fork > ForkNumber.init || (fork !== ForkNumber.main && blkno >= MAP_BLOCKS_MAX))
-      return `block ${blkno} of fork ${fork}`;
+  for (const { rel, fork, blkno, isLength } of entries) {
+    if (isLength && fork < ForkNumber.init)
+      effects.push({ kind: 'unloggedLength', rel, fork, nblocks: blkno });
+    else if (isLength || fork > ForkNumber.init || (fork !== ForkNumber.main && blkno >= MAP_BLOCKS_MAX))
+      return `block ${blkno} of fork ${isLength ? fork + IS_LENGTH : fork}`;
     else effects.push({ kind: 'unloggedBlock', rel, fork, blkno, page: pages.subarray(at, (at += BLCKSZ)) });
   }
   return effects;
