@@ -79,6 +79,12 @@ describe('psql transcripts', function () {
         assert.deepEqual(await run('', '-o/dev/full', ...args), lost);
     });
 
+    it('as it takes the script for data of the previous COPY', async () => {
+      const copy = 'create temp table t (a int);\ncopy t from stdin;\n1\n\\.\n';
+      const { stdout } = await run(`${copy}\\close_prepared s\n\\startpipeline\n\\endpipeline\ntable t;\n`);
+      assert.equal(stdout, '1\n');
+    });
+
     it('as it would read for ever', async () => {
       const stderr = 'psql:/dev/zero: error: line is longer than the limit of 500 MiB\n';
       assert.deepEqual(await run('', '-f/dev/zero'), { stdout: '', stderr, status: 1 });

@@ -69,7 +69,9 @@ export class Execution {
       session.pipeline.publish(session.variables);
       return sent === 'queued';
     }
-    this.copiesLeft = options.copiesIn ?? copiesIn(this.query, session.standardStrings);
+    // These requests come with the previous query's text, which is not sent and has had its data.
+    if (request.send.kind !== 'close' && request.send.kind !== 'pipeline')
+      this.copiesLeft = options.copiesIn ?? copiesIn(this.query, session.standardStrings);
     try {
       let current = await this.nextOutcome();
       if (options.watch && options.watch.minRows > 0)
