@@ -16,6 +16,7 @@ export default class Dev extends DevCommand {
   static override examples = [
     '<%= config.bin %> dev -- npm run migrate',
     '<%= config.bin %> dev --temporary -- npm test',
+    '<%= config.bin %> dev --temporary --empty --keep-failed -- npm test',
     '<%= config.bin %> dev -- psql',
     '<%= config.bin %> dev --write-env .env',
   ];
@@ -24,6 +25,20 @@ export default class Dev extends DevCommand {
     temporary: Flags.boolean({
       description: 'give the command a copy of the database, which is deleted when the command ends',
       exclusive: ['write-env'],
+    }),
+    empty: Flags.boolean({
+      description: 'with --temporary: begin without data, as a new project does',
+      dependsOn: ['temporary'],
+      exclusive: ['state'],
+    }),
+    state: Flags.string({
+      description: 'with --temporary: copy this checkpoint or state from "aurora dev history"',
+      helpValue: 'NAME',
+      dependsOn: ['temporary'],
+    }),
+    'keep-failed': Flags.boolean({
+      description: 'with --temporary: keep the copy for a day if the command fails',
+      dependsOn: ['temporary'],
     }),
     // Not --env-file, which Node.js takes for its own option.
     'write-env': Flags.string({
@@ -55,9 +70,12 @@ export default class Dev extends DevCommand {
       ? { copy: found, remove: undefined }
       : await (
           await import('../src/dev/prepare.js')
-        ).withDatabase(checkout, choices, say, async (own) =>
+        ).withDatabase(checkout, choices, say, async (own, ownership) =>
           flags.temporary
-            ? (await import('../src/dev/temporary.js')).temporaryCopy(own, say)
+            ? (await import('../src/dev/temporary.js')).temporaryCopy(
+                { ready: own, ownership, checkout, choices, say },
+                { isEmpty: flags.empty, state: flags.state, keepsFailed: flags['keep-failed'] },
+              )
             : { copy: own, remove: undefined },
         );
     const database = await describe(ready, checkout);
@@ -66,7 +84,7 @@ export default class Dev extends DevCommand {
     if (file !== undefined && isTemporary(ready.project, ready))
       say(`note: "${file}" is not changed for a temporary database`);
     else if (file !== undefined) {
-      writeVariables(file, chosenVariables(database, choices));
+      writeVariables(ready.project, file, chosenVariables(database, choices));
       if (couldBeCommitted(file)) say(`warning: "${file}" has a password, and Git does not ignore it`);
     }
     if (command.length > 0) await runWith({ checkout, choices, ready }, command, remove);

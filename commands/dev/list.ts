@@ -3,7 +3,14 @@ import { DevCommand } from '../../src/cli/dev-command.js';
 import { BRANCH_COLUMNS } from '../../src/cli/flags/branch-flags.js';
 import { say } from '../../src/cli/run-dev.js';
 import { findCheckout } from '../../src/dev/git.js';
-import { listBranches, listProjects, type DevBranch, type DevProject } from '../../src/dev/upkeep.js';
+import {
+  diskBytes,
+  existingProject,
+  listBranches,
+  listProjects,
+  type DevBranch,
+  type DevProject,
+} from '../../src/dev/upkeep.js';
 import { tableText, type Column } from '../../src/terminal/table.js';
 import { shortBytes } from '../../src/terminal/units.js';
 
@@ -23,6 +30,8 @@ const PROJECTS: readonly Column<DevProject>[] = [
 interface DevList {
   /** Absent with --all. */
   readonly branches?: DevBranch[];
+  /** Disk space of the whole project; null if it uses an existing cluster. Absent with --all. */
+  readonly bytes?: number | null;
   /** Only with --all. */
   readonly projects?: DevProject[];
 }
@@ -44,8 +53,12 @@ export default class DevListCommand extends DevCommand {
       this.log(projects.length === 0 ? 'There is no project.' : tableText(PROJECTS, projects));
       return { projects };
     }
-    const branches = await listBranches(findCheckout(), say);
+    const checkout = findCheckout();
+    const branches = await listBranches(checkout, say);
+    const bytes = diskBytes(existingProject(checkout));
     this.log(tableText(BRANCHES, branches));
-    return { branches };
+    if (bytes !== null)
+      this.log(`\nWith earlier states, WAL and caches, the project takes ${shortBytes(bytes)} of disk.`);
+    return { branches, bytes };
   }
 }

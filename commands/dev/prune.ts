@@ -6,7 +6,7 @@ import { pruneBranches } from '../../src/dev/upkeep.js';
 export default class DevPrune extends DevCommand {
   static override summary = 'Delete the databases whose Git branches are gone.';
   static override description =
-    '"aurora dev list" shows them as "(gone)". Their checkpoints and earlier states go with them. A protected one stays.';
+    '"aurora dev list" shows them as "(gone)". Their checkpoints and earlier states go with them, and so do the copies that --keep-failed has kept. A protected one stays.';
   static override examples = ['<%= config.bin %> dev prune'];
 
   async run(): Promise<void> {

@@ -2,7 +2,7 @@ import { Flags } from '@oclif/core';
 import { DevCommand } from '../../src/cli/dev-command.js';
 import { say } from '../../src/cli/run-dev.js';
 import { findCheckout } from '../../src/dev/git.js';
-import { reset, resetToEmpty, withStates } from '../../src/dev/undo.js';
+import { reset, resetToEmpty, withStates, type Work } from '../../src/dev/undo.js';
 
 export default class DevReset extends DevCommand {
   static override summary =
@@ -17,17 +17,18 @@ export default class DevReset extends DevCommand {
   static override flags = {
     from: Flags.string({ description: 'copy the database of this Git branch instead', helpValue: 'BRANCH' }),
     empty: Flags.boolean({
-      description: 'drop the database of the URL, and create it again',
+      description: 'drop all databases and roles, so that it is as in a new project',
       exclusive: ['from'],
     }),
   };
 
   async run(): Promise<void> {
     const { flags } = await this.parse(DevReset);
-    await withStates(findCheckout(), say, async (work) => {
+    const change = async (work: Work): Promise<void> => {
       const { name } = work.ready.entry;
       if (flags.empty) this.log(`database "${await resetToEmpty(work)}" of branch "${name}" is empty`);
       else this.log(`branch "${name}" is a new copy of "${await reset(work, flags.from)}"`);
-    });
+    };
+    await withStates(findCheckout(), say, change, { allowsTemporary: flags.empty });
   }
 }

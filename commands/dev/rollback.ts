@@ -1,5 +1,5 @@
 import { Args } from '@oclif/core';
-import { DevCommand } from '../../src/cli/dev-command.js';
+import { DevCommand, EMPTY_UNLOGGED } from '../../src/cli/dev-command.js';
 import { say } from '../../src/cli/run-dev.js';
 import { findCheckout } from '../../src/dev/git.js';
 import { rollBack, withStates } from '../../src/dev/undo.js';
@@ -20,10 +20,11 @@ export default class DevRollback extends DevCommand {
       ignoreStdin: true,
     }),
   };
+  static override flags = { 'empty-unlogged': EMPTY_UNLOGGED };
 
   async run(): Promise<void> {
-    const { args } = await this.parse(DevRollback);
-    await withStates(findCheckout(), say, (work) => rollBack(work, args.state));
+    const { args, flags } = await this.parse(DevRollback);
+    await withStates(findCheckout(), say, (work) => rollBack(work, args.state, flags['empty-unlogged']));
     this.log(`the data is as it was at "${args.state}"`);
   }
 }

@@ -2,6 +2,7 @@ import { DevCommand } from '../../src/cli/dev-command.js';
 import { findCheckout } from '../../src/dev/git.js';
 import { statusOf, type DevStatus } from '../../src/dev/upkeep.js';
 import { tableText, type Column } from '../../src/terminal/table.js';
+import { shortBytes } from '../../src/terminal/units.js';
 
 const COLUMNS: readonly Column<DevStatus['databases'][number]>[] = [
   { title: 'Git branch', cell: ({ gitBranch }) => gitBranch ?? '-' },
@@ -23,6 +24,7 @@ export default class DevStatusCommand extends DevCommand {
       `project ${status.id}: cluster "${status.cluster}" is ${status.isRunning ? 'running' : 'stopped'}\n`,
     );
     this.log(tableText(COLUMNS, status.databases));
+    if (status.bytes !== null) this.log(`\nThe project takes ${shortBytes(status.bytes)} of disk.`);
     if (!status.isRunning) process.exitCode = 3;
     return status;
   }

@@ -43,7 +43,7 @@ export async function runIfReady(command: readonly string[]): Promise<boolean> {
 export async function runWith(
   { checkout, choices, ready }: Setting,
   command: readonly string[],
-  cleanUp?: () => Promise<void>,
+  cleanUp?: (hasFailed: boolean) => Promise<void>,
 ): Promise<void> {
   const [program = '', ...args] = command;
   const env = environmentFor(ready, await describe(ready, checkout), choices);
@@ -57,18 +57,18 @@ export async function runWith(
   if (step && TESTS.test(titleOf(command)))
     say('note: tests may empty this database. Give them a copy, with: aurora dev --temporary -- COMMAND');
   let ending: Promise<void> | undefined;
-  const end = async (): Promise<void> => {
+  const end = async (hasFailed: boolean): Promise<void> => {
     letSleep();
     noting(() => step?.end());
-    await cleanUp?.();
+    await cleanUp?.(hasFailed);
   };
   try {
     if (program === '') throw new Error('its name is empty');
-    await runToItsEnd(program, args, env, isFromKeyboard, () => (ending = end()));
+    await runToItsEnd(program, args, env, isFromKeyboard, (hasFailed) => (ending = end(hasFailed)));
   } catch (err) {
     say(`error: could not run "${program}": ${errnoWords(err)}`);
     process.exitCode = hasErrno(err, 'ENOENT') ? 127 : 126;
-    await (ending ?? end());
+    await (ending ?? end(false));
   }
 }
 

@@ -14,13 +14,13 @@ export async function runToItsEnd(
   args: readonly string[],
   env: NodeJS.ProcessEnv,
   hasGot: (signal: NodeJS.Signals) => boolean = () => false,
-  cleanUp?: () => Promise<void>,
+  cleanUp?: (hasFailed: boolean) => Promise<void>,
 ): Promise<void> {
   const passOn = (signal: NodeJS.Signals): void => void (hasGot(signal) || child.kill(signal));
   for (const signal of SIGNALS) process.on(signal, passOn);
   const child = spawn(program, args, { env, stdio: 'inherit' });
   const [status, signal] = (await once(child, 'exit').finally(async () => {
-    await cleanUp?.();
+    await cleanUp?.(child.exitCode !== 0);
     for (const one of SIGNALS) process.off(one, passOn);
   })) as [number | null, NodeJS.Signals | null];
   process.exitCode = status ?? 128 + os.constants.signals[signal!];

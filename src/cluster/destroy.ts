@@ -1,25 +1,28 @@
 /** Deletes a whole cluster. */
-import { promises as fs } from 'node:fs';
+import { existsSync, promises as fs } from 'node:fs';
 import path from 'node:path';
 import { ignoring, isDbError } from '../base/errors.js';
-import { defaultServer } from './default-server.js';
+import { branchLayouts, clusterLayout } from './directory/layout.js';
 import { Cluster } from './records/cluster.js';
 import { ClusterManager } from './manager/manager.js';
 
 /** A killed program's initdb, or another process that uses the cluster, may still be adding files. */
 export const REMOVAL = { recursive: true, force: true, maxRetries: 8 };
 
+/** Lists the directories with the sockets and computes of a cluster, which may be outside of it. Throws CLUSTER_MISSING. */
+export function placesOf(root: string): string[] {
+  const branches = branchLayouts(clusterLayout(root)).filter(({ manifest }) => existsSync(manifest));
+  return [...branches.map((branch) => branch.root), root].map((dir) =>
+    Cluster.use(dir, ({ manifest }) => path.dirname(manifest.volume.socketDir)),
+  );
+}
+
 /** Stops the cluster, which may be unfinished, and removes all its files. */
 export async function destroyCluster(root: string): Promise<void> {
   let places: string[] = [];
   try {
     await new ClusterManager(root).stop({ mode: 'immediate' }).catch(ignoring('CLUSTER_NOT_RUNNING'));
-    // Where their paths are too long, sockets are in directories outside of the cluster's.
-    const branches = Cluster.use(root, ({ manifest }) => manifest.cluster.branches);
-    const servers = [...branches.map((branch) => branch.root), root].flatMap(
-      (dir) => defaultServer(dir) ?? [],
-    );
-    places = servers.map(({ host }) => path.dirname(host));
+    places = placesOf(root);
   } catch (err) {
     if (!isDbError(err, 'CLUSTER_MISSING')) throw err;
   }

@@ -11,6 +11,8 @@ export const CHOICES_FILE = 'aurora-dev.json';
 export const VARIABLES = ['DATABASE_URL', 'PGHOST', 'PGPORT', 'PGUSER', 'PGPASSWORD', 'PGDATABASE'] as const;
 export type Variable = (typeof VARIABLES)[number];
 
+export const PLACEHOLDER = new RegExp(`\\$\\{(${VARIABLES.join('|')})\\}`, 'g');
+
 export interface Choices {
   readonly postgresVersion?: number;
   readonly locale?: string;
@@ -18,8 +20,12 @@ export interface Choices {
   readonly extensions?: readonly string[];
   /** The servers that branches may connect to. */
   readonly allow?: readonly string[];
-  /** Further variables, each with the one whose value it gets. */
-  readonly variables?: Readonly<Record<string, Variable>>;
+  /** PostgreSQL's settings. */
+  readonly settings?: Readonly<Record<string, string | number | boolean>>;
+  /** They are created beside the database of the URL. */
+  readonly databases?: readonly string[];
+  /** Further variables, each with the one whose value it gets, or with a text in which PLACEHOLDER stands for one. */
+  readonly variables?: Readonly<Record<string, string>>;
 }
 
 const isObject = (value: unknown): value is Record<string, unknown> =>
@@ -29,18 +35,36 @@ const isList = (value: unknown, form: RegExp): boolean =>
   Array.isArray(value) && value.every((one) => isText(one, form));
 const VERSIONS: readonly unknown[] = MAJORS.map(({ postgresMajor }) => postgresMajor);
 const isVariable = (name: unknown): boolean => VARIABLES.includes(name as Variable);
+/** Files of variables have no common way to quote the other characters. */
+const isTemplate = (value: unknown): boolean =>
+  typeof value === 'string' &&
+  value.search(PLACEHOLDER) >= 0 &&
+  !/[^ -~]|["'`$\\]/.test(value.replace(PLACEHOLDER, ''));
 
 const KEYS: Readonly<Record<keyof Choices, readonly [expected: string, (value: unknown) => boolean]>> = {
   postgresVersion: [`the number ${VERSIONS.join(' or ')}`, (value) => VERSIONS.includes(value)],
   locale: ['the name of a locale, such as "en_US.UTF-8"', (value) => isText(value, /^\w[\w.@-]*$/)],
   extensions: ['a list of names, such as ["vector"]', (value) => isList(value, /^\w[\w-]{0,62}$/)],
   allow: ['a list of servers, such as ["db.example.org:5432"]', (value) => isList(value, /./)],
-  variables: [
-    `an object such as {"DB_HOST": "PGHOST"}, with new names as keys, and values from ${VARIABLES.join(', ')}`,
+  settings: [
+    'an object such as {"work_mem": "64MB"}, with names in lower case, and strings, numbers or booleans as values',
     (value) =>
       isObject(value) &&
       Object.entries(value).every(
-        ([name, of]) => /^(?!PATH$|AURORA_)[A-Za-z_]\w*$/.test(name) && !isVariable(name) && isVariable(of),
+        ([name, one]) =>
+          /^[a-z_][a-z\d_.]*$/.test(name) && ['string', 'number', 'boolean'].includes(typeof one),
+      ),
+  ],
+  databases: ['a list of names, such as ["shadow"]', (value) => isList(value, /^\w[\w-]{0,62}$/)],
+  variables: [
+    `an object such as {"DB_HOST": "PGHOST", "DB_ADDRESS": "\${PGHOST}:\${PGPORT}"}. Its keys are new names or DATABASE_URL, and its values use ${VARIABLES.join(', ')}, in ASCII text without quotes or backslashes`,
+    (value) =>
+      isObject(value) &&
+      Object.entries(value).every(
+        ([name, of]) =>
+          /^(?!PATH$|AURORA_)[A-Za-z_]\w*$/.test(name) &&
+          (!isVariable(name) || name === 'DATABASE_URL') &&
+          (isVariable(of) || isTemplate(of)),
       ),
   ],
 };

@@ -1,5 +1,6 @@
 /** Finds the database of a checkout. Each `aurora dev` runs this, so it imports little and asks no daemon. */
 import { existsSync } from 'node:fs';
+import path from 'node:path';
 import { BranchRegistry, identityOf, MAIN, type Branch } from '../cluster/branches/registry/registry.js';
 import { DEFAULT_DATABASE, urlsOf, type Connection, type Urls } from '../cluster/branches/url.js';
 import { Cluster } from '../cluster/records/cluster.js';
@@ -7,15 +8,24 @@ import { offerInstallation } from '../cluster/directory/installation.js';
 import { clusterLayout, homeLayout } from '../cluster/directory/layout.js';
 import { isBeingSetUp } from '../cluster/directory/lock.js';
 import { storagePid } from '../cluster/directory/running.js';
+import { jsonOrNull, readIfThere } from '../base/absent-files.js';
 import { DbError } from '../base/errors.js';
 import { majorOf } from '../engine/majors.js';
 import { CHOICES_FILE, type Choices } from './choices.js';
 import type { Checkout } from './git.js';
-import { gitBranchOf, helperPrefix } from './names.js';
+import { gitBranchOf, helperPrefix, KEPT_SUFFIX } from './names.js';
 import { undisputed } from './owners.js';
 import { extensionMark, readyLinks } from './programs.js';
-import { clusterOf, findProject, hasCluster, isBeingChanged, prefixOf, type Project } from './project.js';
-import { readClaims } from './records.js';
+import {
+  ALL,
+  clusterOf,
+  findProject,
+  hasCluster,
+  isBeingChanged,
+  prefixOf,
+  type Project,
+} from './project.js';
+import { noteDetachedUse, readClaims } from './records.js';
 import { runsHere } from '../cluster/records/runs-here.js';
 
 /** Not "postgres", because frameworks connect to that in order to drop and create their own. */
@@ -48,18 +58,22 @@ export interface Ready extends Found {
 }
 
 /** Null unless nothing is left to do about the database. */
-export function readyDatabase({ commonDir, head }: Checkout, choices: Choices): Ready | null {
+export function readyDatabase(checkout: Checkout, choices: Choices): Ready | null {
+  const { commonDir, head } = checkout;
   const project = findProject(commonDir);
   if (project?.commonDir !== commonDir || !project.hasRecords || !hasCluster(project)) return null;
-  if (isBeingChanged(project) || !hasStorage(clusterOf(project)) || abandonedCopies(project).length > 0)
-    return null;
+  if (!hasStorage(clusterOf(project))) return null;
+  // Another command may be creating or deleting its copy.
+  if (abandonedCopies(project).length > 0 && !isBeingChanged(project)) return null;
   const found =
     inheritedCopy(project) ?? lookUp(clusterOf(project), undisputed(readClaims(project), head)?.key);
-  if (!found || !runsHere(found.directory) || lacksDestinations(found, choices)) return null;
+  if (!found || !runsHere(found.directory) || lacksChoices(project, found, choices)) return null;
+  if (isBeingChanged(project, found.key) || isBeingChanged(project, ALL)) return null;
   const links = readyLinks(project, found.directory);
   if (links === null || choices.extensions?.some((name) => !existsSync(extensionMark(links, name))))
     return null;
   offerInstallation(found.directory);
+  noteDetachedUse(project, checkout);
   return { ...found, project, links };
 }
 
@@ -85,7 +99,8 @@ export function branchesOf(project: Project, prefix = prefixOf(project)): Found[
 /** The temporary copies whose commands were killed. */
 export function abandonedCopies(project: Project): Found[] {
   return branchesOf(project, helperPrefix(prefixOf(project), 'temporary')).filter(
-    ({ entry, directory }) => !entry.isProtected && !isBeingSetUp(clusterLayout(directory)),
+    ({ entry, directory }) =>
+      !entry.isProtected && !entry.name.endsWith(KEPT_SUFFIX) && !isBeingSetUp(clusterLayout(directory)),
   );
 }
 
@@ -115,7 +130,7 @@ export function inheritedCopy(project: Project): Found | null {
   const found = lookUp(clusterOf(project), key);
   if (found) return found;
   throw new DbError('DEV_UNKNOWN', 'the temporary database that this command has inherited is gone', {
-    hint: "To use the Git branch's own database, unset AURORA_DEV.",
+    hint: 'The command that it was made for has ended. Run this one under a new "aurora dev --temporary".',
   });
 }
 
@@ -127,9 +142,30 @@ export function inheritedDatabase(directory: string | undefined): Found | null {
   return existsSync(home.manifest) ? lookUp(home.root, mark.key) : null;
 }
 
-export function lacksDestinations({ key, entry }: Found, { allow }: Choices): boolean {
+/** Records which choices a database has got. Its directory exists once any database has got some. */
+export const appliedFile = ({ directory }: Project, key: string): string =>
+  path.join(directory, 'applied', key);
+
+export const appliedText = ({ entry }: Found, { allow, settings, databases }: Choices): string =>
+  JSON.stringify({ volumeId: entry.volumeId, allow, settings, databases });
+
+export const lastApplied = (project: Project, key: string): Choices | null =>
+  jsonOrNull<Choices>(readIfThere(appliedFile(project, key)));
+
+/** A temporary copy gets its choices when it is made. */
+export function lacksChoices(project: Project, found: Found, choices: Choices): boolean {
+  const [file, wanted] = [appliedFile(project, found.key), appliedText(found, choices)];
+  if (isTemporary(project, found)) return false;
+  if (!existsSync(path.dirname(file))) return wanted !== appliedText(found, {});
+  return wanted !== readIfThere(file) || lacksDestinations(found, choices.allow);
+}
+
+export function lacksDestinations({ key, entry }: Found, allow: Choices['allow']): boolean {
   return key !== MAIN && allow !== undefined && allow.join() !== (entry.allowedDestinations ?? []).join();
 }
+
+export const databaseNameOf = ({ source }: Project, { database }: Branch): string =>
+  database ?? (source ? DEFAULT_DATABASE : OWN_DATABASE);
 
 export function hasStorage(home: string): boolean {
   return Cluster.use(home, ({ layout, manifest }) =>
@@ -154,7 +190,7 @@ export async function describe(
     port: computes[0]!.port,
     role: entry.password?.role ?? volume.superuser,
     password: ownPassword ?? (project.source ? null : project.password),
-    database: entry.database ?? (project.source ? DEFAULT_DATABASE : OWN_DATABASE),
+    database: databaseNameOf(project, entry),
   };
   const { url, jdbcUrl } = urlsOf(connection);
   return {

@@ -2,32 +2,42 @@
 
 /** A quoted value may have several lines, which are no assignments. */
 const ASSIGNMENT =
-  /^((?:\xEF\xBB\xBF)?[ \t]*(?:export[ \t]+)?)(\w+)([ \t]*=)[ \t]*("(?:\\.|[^"\\])*"|'[^']*'|`[^`]*`|\S*).*/gm;
-/** A URL from `aurora dev` has a long random password, and a port of this host. */
-const OWN_URL = /^"?postgresql:\/\/[^:@]+:[^@]{20,}@127\.0\.0\.1:\d+\//;
+  /^((?:\xEF\xBB\xBF)?[ \t]*(?:export[ \t]+)?)(\w+)([ \t]*=)[ \t]*("(?:\\.|[^"\\])*"|'[^']*'|`[^`]*`|\S*)(.*)/gm;
 /** The parameters of a URL that concern its server. Others, such as Prisma's "schema", concern the application. */
 const OF_SERVER = /^(ssl\w*|host|hostaddr|port|user|password|dbname|options|channel_binding|pgbouncer)=/;
 
+/** Knows the assignments, as `NAME=VALUE`, that `aurora dev` has written. */
+export interface Written {
+  has(assignment: string): boolean;
+  add(assignment: string): void;
+}
+
 /**
- * Replaces each assignment of the variable, or appends one. Somebody else's URL stays as a comment, because the file
- * may have the only copy of its password; so does the first value of another variable. `text` has a character for each byte.
+ * Replaces each assignment of the variable, or appends one. A value that is not in `written` stays as a comment, because
+ * the file may have the only copy of it. `text` has a character for each byte.
  */
-export function withVariable(text: string, name: string, value: string): string {
+export function withVariable(text: string, name: string, value: string, written: Written): string {
   const newline = text.includes('\r\n') ? '\r\n' : '\n';
+  const quoted = (one: string): string => (/[ #&;]/.test(one) ? `"${one}"` : one);
   let isSet = false;
   const replaced = text.replace(
     ASSIGNMENT,
-    (whole, start: string, found: string, equals: string, old: string) => {
+    (whole, start: string, found: string, equals: string, old: string, rest: string) => {
       if (found !== name) return whole;
       isSet = true;
       const parameters = value.includes('://') ? (/\?([^"'`]+)/.exec(old)?.[1]?.split('&') ?? []) : [];
-      const own = parameters.filter((one) => !OF_SERVER.test(one));
-      const next = own.length === 0 ? value : `"${value}${value.includes('?') ? '&' : '?'}${own.join('&')}"`;
-      const isForeign = old.includes('://') ? !OWN_URL.test(old) : !text.includes(`# ${name}=`);
-      const isLost = isForeign && old !== '' && !old.includes(value);
-      return `${start}${name}${equals}${next}${isLost ? `${newline}# ${name}=${old}` : ''}`;
+      const chosen = new URLSearchParams(value.split('?')[1]);
+      const own = parameters.filter((one) => !OF_SERVER.test(one) && !chosen.has(one.split('=')[0]!));
+      const next = quoted(
+        own.length === 0 ? value : `${value}${value.includes('?') ? '&' : '?'}${own.join('&')}`,
+      );
+      const [before, isOurs] = [old + rest, written.has(`${name}=${old}${rest}`)];
+      written.add(`${name}=${next}`);
+      const comment = `${newline}# ${name}=${before.replaceAll('\n', '\n# ')}`;
+      return `${start}${name}${equals}${next}${isOurs || before === '' || before === next ? '' : comment}`;
     },
   );
   if (isSet) return replaced;
-  return `${text}${text === '' || text.endsWith('\n') ? '' : newline}${name}=${value}${newline}`;
+  written.add(`${name}=${quoted(value)}`);
+  return `${text}${text === '' || text.endsWith('\n') ? '' : newline}${name}=${quoted(value)}${newline}`;
 }

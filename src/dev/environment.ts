@@ -2,7 +2,7 @@
 import { spawn } from 'node:child_process';
 import path from 'node:path';
 import { Cluster } from '../cluster/records/cluster.js';
-import type { Choices, Variable } from './choices.js';
+import { PLACEHOLDER, type Choices, type Variable } from './choices.js';
 import { markOf, type DevDatabase, type Ready } from './database.js';
 import { clusterOf } from './project.js';
 
@@ -18,7 +18,13 @@ const valuesOf = ({ url, connection }: DevDatabase): Record<Variable, string> =>
 /** DATABASE_URL, and the variables that aurora-dev.json adds. */
 export function chosenVariables(database: DevDatabase, { variables = {} }: Choices): Record<string, string> {
   const values = valuesOf(database);
-  const added = Object.entries(variables).map(([name, of]) => [name, values[of]] as const);
+  const added = Object.entries(variables).map(([name, text]) => {
+    const part = (_: string, of: Variable): string =>
+      text.includes('://') && !['DATABASE_URL', 'PGHOST'].includes(of)
+        ? encodeURIComponent(values[of])
+        : values[of];
+    return [name, values[text as Variable] ?? text.replace(PLACEHOLDER, part)] as const;
+  });
   return { DATABASE_URL: database.url, ...Object.fromEntries(added) };
 }
 

@@ -110,6 +110,12 @@ export function usualDefault(commonDir: string, branches: readonly string[]): st
   return remote?.slice(origin.length) ?? usual.find((name) => branches.includes(name));
 }
 
+/** Lists the checkouts of a work tree for reflog.ts, the newest first. */
+export function checkoutLines(gitDir: string): string[] {
+  const form = ['--no-show-signature', '--date=unix', '--format=%gD %gs'];
+  return gitIn(gitDir, 'log', '-g', ...form, '--grep-reflog=^checkout: ', 'HEAD');
+}
+
 /** Returns the entries of all reflogs that reflog.ts reads, the newest of each first. */
 export function reflogLines(commonDir: string): string[] {
   const only = ['-E', '--grep-reflog=^([Bb]ranch|checkout): '];

@@ -34,6 +34,9 @@ export function helperPrefix(prefix: string, kind: Helper, key?: string): string
   return `${prefix}.${kind}-${key === undefined ? '' : `${key.slice(0, 8)}/`}`;
 }
 
+/** Ends the name of a temporary copy that outlasts its failed command. */
+export const KEPT_SUFFIX = '-kept';
+
 export function isHelper(prefix: string, name: string, key?: string): boolean {
   const kinds: Helper[] = ['state', 'checkpoint', 'temporary'];
   return kinds.some((kind) => name.startsWith(helperPrefix(prefix, kind, key)));

@@ -2,15 +2,24 @@
 import { renameBranch } from '../cluster/branches/delete/delete.js';
 import { withSuffix } from '../cluster/branches/registry/names.js';
 import { BranchRegistry, MAIN, parentOf } from '../cluster/branches/registry/registry.js';
+import { readIfThere } from '../base/absent-files.js';
 import { shellWord } from '../base/shell-word.js';
 import { DbError } from '../base/errors.js';
 import { branchesOf, lookUp, type Found } from './database.js';
-import { allHeads, committedBranches, gitIn, reflogLines, usualDefault, workTrees } from './git.js';
+import {
+  allHeads,
+  checkoutLines,
+  committedBranches,
+  gitIn,
+  reflogLines,
+  usualDefault,
+  workTrees,
+} from './git.js';
 import { branchNameOf, gitBranchOf, type Head } from './names.js';
 import { settled, type Claim } from './owners.js';
 import { clusterOf, prefixOf, saveProject, type Project, type Say } from './project.js';
-import { readClaims, settingOf, valueOf, writeClaim } from './records.js';
-import { formerNames, originOf } from './reflog.js';
+import { detachedUseFile, readClaims, settingOf, valueOf, writeClaim } from './records.js';
+import { formerNames, lastDetaching, originOf } from './reflog.js';
 
 /** The project as it is after settle(). */
 export interface Ownership {
@@ -84,7 +93,7 @@ async function recordByName(project: Project): Promise<Project> {
   return saveProject({ ...project, hasRecords: true });
 }
 
-/** Moves the database of a detached HEAD to the Git branch that was created there. */
+/** Moves the database of a detached HEAD to the Git branch that was created there, unless HEAD was on a branch since its last use. */
 async function passOnDetached(project: Project, heads: readonly Head[]): Promise<void> {
   const { commonDir } = project;
   const claims = readClaims(project);
@@ -96,8 +105,11 @@ async function passOnDetached(project: Project, heads: readonly Head[]): Promise
     const lines = reflogLines(gitDir);
     const since = Math.floor(Date.parse(found.entry.existsSince ?? found.entry.createdAt) / 1000);
     const heir = without.find((head) => {
-      const { from = '', seconds = 0, checkedOutIn } = originOf(lines, head) ?? {};
-      return checkedOutIn === 'HEAD' && seconds >= since && /^[0-9a-f]{40,}$/.test(from);
+      const origin = originOf(lines, head);
+      if (origin?.checkedOutIn !== 'HEAD' || origin.seconds < since || !/^[0-9a-f]{40,}$/.test(origin.from))
+        return false;
+      const used = readIfThere(detachedUseFile(project, detached));
+      return used === null || used === lastDetaching(checkoutLines(gitDir), origin);
     });
     // The work tree's own record is then a copy, because those of Git branches come first.
     if (heir !== undefined) await writeClaim(project, heir, claim, detached);

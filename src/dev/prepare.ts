@@ -14,14 +14,16 @@ import type { NewBranch, NewBranchOptions } from '../cluster/manager/branches.js
 import { ClusterManager } from '../cluster/manager/manager.js';
 import { freePort } from '../cluster/ports.js';
 import { shellWord } from '../base/shell-word.js';
+import { EMPTIED_NOTE } from '../engine/copies/unlogged.js';
 import { DbError, ignoring, isDbError, reworded } from '../base/errors.js';
+import { applyOnce } from './apply.js';
 import { CHOICES_FILE, type Choices } from './choices.js';
 import {
   abandonedCopies,
   branchesOf,
   hasStorage,
   inheritedCopy,
-  lacksDestinations,
+  lacksChoices,
   lookUp,
   OWN_DATABASE,
   type Found,
@@ -33,17 +35,20 @@ import { branchNameOf, isHelper, type Head } from './names.js';
 import { databaseOf, freeName, parentFor, settle, type Ownership } from './ownership.js';
 import { makeLinks } from './programs.js';
 import {
+  ALL,
   allProjects,
   clusterOf,
   hasCluster,
   hasRepository,
   prefixOf,
   saveProject,
+  whileUnusable,
   withProject,
   type Project,
   type Say,
 } from './project.js';
-import { writeClaim } from './records.js';
+import { noteDetachedUse, writeClaim } from './records.js';
+import { tryToCarry } from './unlogged.js';
 import { runsHere } from '../cluster/records/runs-here.js';
 
 /** Sleep closes idle sessions, which should not happen during a short break. */
@@ -71,9 +76,11 @@ export function withDatabase<T>(
       ownership = await settle(project, say);
       found = databaseOf(ownership, checkout.head)!;
     }
-    if (lacksDestinations(found, choices))
-      await managerOf(project).branches.setDestinations(found.entry.name, choices.allow!);
-    return work(await withPrograms(project, found, choices, say), ownership);
+    noteDetachedUse(project, checkout);
+    const ready = await withPrograms(project, found, choices, say);
+    if (lacksChoices(project, ready, choices))
+      await whileUnusable(project, ready.key, () => applyOnce(project, ready, choices, say));
+    return work({ ...ready, ...lookUp(clusterOf(project), ready.key)! }, ownership);
   });
 }
 
@@ -150,11 +157,11 @@ export async function startDatabase(
 ): Promise<void> {
   if (runsHere(directory)) return;
   const cluster = managerOf(project);
-  const start =
+  const start = (): Promise<unknown> =>
     key === MAIN
       ? cluster.start({ progress: onlyWarnings(say), warn: say })
       : cluster.forRunningBranch(entry.name, { warn: say });
-  await start.catch((err: unknown) => {
+  await whileUnusable(project, key, start).catch((err: unknown) => {
     if (!isDbError(err, 'CLUSTER_RUNNING')) withPortHint(directory)(err);
   });
 }
@@ -180,7 +187,7 @@ async function withPrograms(project: Project, found: Found, choices: Choices, sa
   const bindir = await programsWith(choices.extensions ?? [], { project, root, links }, say);
   if (bindir !== null) {
     say("note: other Git branches' databases stop now, and run on that PostgreSQL from their next use on");
-    await managerOf(project).stop({ warn: say });
+    await whileUnusable(project, ALL, () => managerOf(project).stop({ warn: say }));
     await Cluster.use(root, ({ layout, manifest }) => storeBindir(layout, manifest, bindir));
     await startStorage(project, say);
     links = await start();
@@ -205,13 +212,10 @@ async function createDatabase(ownership: Ownership, head: Head, choices: Choices
   // If Git's directory is read-only, this fails before there is a database without an owner.
   await writeClaim(project, head, { key: null, parent: parent.key });
   await freeName(project, name);
-  const { branch, notice } = await createCopy(
-    project,
-    name,
-    { parent: from, allowedDestinations: choices.allow },
-    say,
-  );
-  await writeClaim(project, head, { key: identityOf(branch), parent: parent.key });
+  const made = await createCopy(project, name, { parent: from, allowedDestinations: choices.allow }, say);
+  await tryToCarry(source ? null : parent.directory, made, say);
+  await writeClaim(project, head, { key: identityOf(made.branch), parent: parent.key });
+  const notice = made.notice.filter((line) => !line.startsWith(EMPTIED_NOTE));
   for (const line of [`branch "${name}" created from "${from}"`, ...notice]) say(line);
   const isUsed = ({ key, entry }: Found): boolean =>
     entry.name === name ||
@@ -229,7 +233,7 @@ export async function createCopy(
   say: Say,
 ): Promise<NewBranch> {
   const { source } = project;
-  const { parent } = options;
+  const parent = options.parent.replace(/@[0-9A-F]+\/[0-9A-F]+$/, '');
   const { branches } = managerOf(project);
   const entry = source && (await branches.entries()).find((one) => one.name === parent);
   // The superuser may have a masked parent's password without anybody having asked for that.

@@ -125,9 +125,19 @@ export function findProject(commonDir: string): Project | null {
   return project && !isOfOther(project, commonDir) ? project : null;
 }
 
-export function isBeingChanged({ id, directory }: Project): boolean {
-  return isHeld(developmentLock(clusterLayout(path.dirname(directory)), id));
+/** The key that stands for all databases of a project. */
+export const ALL = 'all';
+
+/** Whether a command holds the lock of the project, or else that of its database with this key. */
+export function isBeingChanged({ id, directory }: Project, key?: string): boolean {
+  return isHeld(
+    developmentLock(clusterLayout(key === undefined ? path.dirname(directory) : directory), key ?? id),
+  );
 }
+
+/** Keeps new commands from a database that `work` starts, stops or replaces. The caller holds the project's lock. */
+export const whileUnusable = <T>({ directory }: Project, key: string, work: () => Promise<T>): Promise<T> =>
+  whileDeveloping(clusterLayout(directory), key, work);
 
 /** Runs `work` while no other command holds the lock of this directory: a project's, or that for new IDs. */
 export function whileLocked<T>(directory: string, work: () => Promise<T>): Promise<T> {

@@ -10,10 +10,11 @@ import { setTimeout as sleep } from 'node:timers/promises';
 import { readIfThere, readJsonNow } from '../base/absent-files.js';
 import { hasErrno, isDbError, reworded } from '../base/errors.js';
 import { replaceFileNow } from '../base/replace-file.js';
-import { gitIn, workTrees } from './git.js';
+import { checkoutLines, gitIn, workTrees, type Checkout } from './git.js';
 import type { Head } from './names.js';
 import type { Claim } from './owners.js';
 import type { Project } from './project.js';
+import { lastDetaching } from './reflog.js';
 
 /** Git does not wait for the lock of its configuration, which an editor may hold for a moment. */
 const ATTEMPTS = 20;
@@ -64,6 +65,17 @@ export function readClaims(project: Project): Claim[] {
       ? { head, key: key === '-' ? null : key, parent, writtenFor }
       : [];
   });
+}
+
+/** Has lastDetaching() as of the last use of a work tree's detached HEAD. */
+export const detachedUseFile = ({ directory }: Project, head: Head): string =>
+  path.join(directory, `use${head}`);
+
+export function noteDetachedUse(project: Project, { head }: Checkout): void {
+  const { gitDir } = workTrees(project.commonDir).find(({ detached }) => detached === head) ?? {};
+  if (gitDir === undefined) return;
+  const [file, now] = [detachedUseFile(project, head), lastDetaching(checkoutLines(gitDir))];
+  if (readIfThere(file) !== now) replaceFileNow(file, now, { isShared: true });
 }
 
 /** Replaces the head's records; null removes them, and then it must have some. Throws USAGE_GIT. */

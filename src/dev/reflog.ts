@@ -31,6 +31,14 @@ export function formerNames(lines: readonly string[], gitBranch: string): string
   );
 }
 
+/** Identifies the last checkout that left a Git branch, before the one that first entered `heir` from a commit. */
+export function lastDetaching(checkouts: readonly string[], heir?: Origin): string {
+  const earlier = entriesOf(checkouts).filter(({ seconds }) => seconds <= (heir?.seconds ?? Infinity));
+  const at = earlier.findIndex(({ message }) => message.includes(` from ${heir?.from} to `));
+  const found = earlier.slice(at + 1).find(({ message }) => !/ from [0-9a-f]{40,} to /.test(message));
+  return found ? `${found.seconds} ${found.message}` : '';
+}
+
 /** Null: it is not recorded. */
 export function originOf(lines: readonly string[], gitBranch: string): Origin | null {
   const entries = entriesOf(lines);

@@ -4,19 +4,33 @@ import { branchDirectory } from '../cluster/directory/layout.js';
 import { DbError, isDbError } from '../base/errors.js';
 import { parseLsn, type Lsn } from '../engine/lsn.js';
 import { isAlive } from '../base/daemon/pid-file.js';
-import { addTo, timeAt, VolumeHistory, type Changes } from './changes.js';
-import type { Found } from './database.js';
+import { timeAt, VolumeHistory } from './changes.js';
+import { databaseNameOf, type Found } from './database.js';
 import { isHelper } from './names.js';
 import { clusterOf, prefixOf, type Project } from './project.js';
 import { readSteps, stepsDirectory, type Step } from './steps.js';
+import { isAny, NO_CHANGES, REPLACED, sumOf, UNLOGGED, type Changes } from './summary.js';
 
-/** The least time before and after a command in which the writes of other programs are looked for. */
-const AROUND_MS = 10_000;
+const UNKNOWN: Changes = { ...NO_CHANGES, isComplete: false };
 
 export interface State {
   readonly branch: Branch;
   /** Null: the end of its WAL. */
   readonly lsn: Lsn | null;
+}
+
+/** A volume that the present data comes from. An undo has taken back what it got after `untilMs`. */
+interface Span {
+  readonly volumeId: string;
+  readonly sinceMs?: number | undefined;
+  readonly untilMs: number;
+}
+
+/** A step that can be undone. */
+export interface Undoable {
+  readonly step: Step;
+  /** From the volume in which it is undone to the present one. */
+  readonly spans: readonly [Span, ...Span[]];
 }
 
 /** The history of a database, as of its creation. */
@@ -56,67 +70,38 @@ export class States {
     return unlessGone(async () => ({ branch, lsn: await this.lsnAt(branch, beganMs) }), null);
   }
 
-  /** Whether the step has changed the data before `untilMs`. Null: that is no longer known. */
-  async hasChanged(step: Step, untilMs = Infinity): Promise<boolean | null> {
-    const before = await this.before(step);
-    if (!before || step.replaces) return before && true;
-    const endMs = Math.min(step.endedMs ?? this.endOfKilled(step), untilMs);
-    // The command may itself have restored or reset the branch.
-    const next = this.steps[this.steps.indexOf(step) + 1] ?? this.database.entry;
-    if (next.volumeId !== step.volumeId && Date.parse(this.branchOf(next.volumeId)?.createdAt ?? '') < endMs)
-      return true;
-    if (!(await this.hasChangedSince(before, endMs))) return false;
-    const usual = await unlessGone(
-      () => this.usualAround(step, before.branch, endMs),
-      new Map<string, number>(),
-    );
-    return usual.size === 0 || this.hasChangedSince(before, endMs, usual);
-  }
-
   /**
-   * The changes that a running application would also have made without this command, such as its heartbeats. The WAL
-   * does not name a commit's client, so these are the kinds that occur both just before the command and just after it.
+   * What was committed while the step ran, before `untilMs`. The WAL does not name a commit's client, so that includes
+   * the commits of other programs. Null: it is no longer known.
    */
-  private async usualAround(step: Step, branch: Branch, endMs: number): Promise<Changes> {
-    const usual: Changes = new Map();
-    if (endMs === Infinity) return usual;
-    const { beganMs } = step;
-    const span = Math.max(AROUND_MS, endMs - beganMs);
-    const others = this.steps.flatMap((other) => (other === step ? [] : [other.beganMs, other.endedMs ?? 0]));
-    const [from, to] = [
-      Math.max(beganMs - span, Date.parse(branch.createdAt), ...others.filter((ms) => ms <= beganMs)),
-      Math.min(endMs + span, Date.now(), ...others.filter((ms) => ms >= endMs)),
-    ];
-    const between = async (startMs: number, stopMs: number): Promise<Changes> => {
-      const [history, sum]: [VolumeHistory, Changes] = [await this.historyOf(branch), new Map()];
-      const [start, end] = [await this.lsnAt(branch, startMs), await this.lsnAt(branch, stopMs)];
-      for await (const changes of history.commits(start, end)) addTo(sum, changes);
-      return sum;
-    };
-    const before = await between(from, beganMs);
-    if (before.size === 0) return usual;
-    // Twice the rate around it, because a rate varies.
-    const factor = Math.max(1, (2 * (endMs - beganMs)) / (beganMs - from + (to - endMs)));
-    for (const [kind, count] of await between(endMs, to))
-      if (before.has(kind)) usual.set(kind, factor * (count + before.get(kind)!));
-    return usual;
+  async changesOf(step: Step, untilMs = Infinity): Promise<Changes | null> {
+    const before = await this.before(step);
+    if (!before || step.replaces) return before && REPLACED;
+    const endMs = Math.min(this.endOf(step), untilMs);
+    // The command may itself have restored or reset the branch.
+    const next = this.steps[this.steps.findIndex(({ id }) => id === step.id) + 1] ?? this.database.entry;
+    if (next.volumeId !== step.volumeId && Date.parse(this.branchOf(next.volumeId)?.createdAt ?? '') < endMs)
+      return REPLACED;
+    return this.between(step.volumeId, step.beganMs, endMs);
   }
 
-  /** The last step that changed the data, and is not undone yet. Throws DEV_UNKNOWN. */
-  async lastChange(): Promise<Step> {
+  /** The last step during which the data has changed, and which is not undone yet. Throws DEV_UNKNOWN. */
+  async lastChange(): Promise<Undoable & { changes: Changes }> {
     const hint = 'List the states that "aurora dev rollback" can return to, with: aurora dev history';
-    let untilMs = Infinity;
+    let spans: Undoable['spans'] = [{ volumeId: this.database.entry.volumeId, untilMs: Infinity }];
     for (let i = this.steps.length - 1; i >= 0; i--) {
       const step = this.steps[i]!;
+      if (step.replaces) spans = [{ ...spans[0], sinceMs: step.copiedMs }, ...spans.slice(1)];
       if (step.undoes !== undefined) {
         i = this.steps.findIndex(({ id }) => id === step.undoes);
-        untilMs = this.steps[i]?.beganMs ?? 0;
+        const { volumeId, beganMs, replaces } = this.steps[i] ?? step;
+        spans = [{ volumeId, untilMs: replaces ? Infinity : beganMs }, ...spans];
         continue;
       }
-      const hasChanged = await this.hasChanged(step, untilMs);
-      if (hasChanged) return step;
-      if (hasChanged === null)
+      const changes = await this.changesOf(step, spans[0].untilMs);
+      if (changes === null)
         throw new DbError('DEV_UNKNOWN', `the state before "${step.title}" is no longer kept`, { hint });
+      if (isAny(changes)) return { step, spans, changes };
     }
     throw new DbError(
       'DEV_UNKNOWN',
@@ -125,16 +110,16 @@ export class States {
     );
   }
 
-  /** Whether somebody else has changed the data since the step's end, so that undoing it takes that back too. */
-  async hasLaterChanges(step: Step): Promise<boolean> {
-    const { entry } = this.database;
-    const isLast = this.steps.findLast(({ replaces }) => replaces) ?? step;
-    const sinceMs = Math.max(step.endedMs ?? Infinity, isLast.endedMs ?? 0);
-    if (sinceMs === Infinity) return false;
-    return unlessGone(
-      async () => this.hasChangedSince({ branch: entry, lsn: await this.lsnAt(entry, sinceMs) }),
-      false,
-    );
+  /** What others have changed since the step's end, which undoing it takes back too. */
+  async changesAfter({ step, spans }: Undoable): Promise<Changes> {
+    // A restore outside of `aurora dev` is no step.
+    const all = step.replaces || step.volumeId === spans[0].volumeId ? [] : [REPLACED];
+    for (const { volumeId, untilMs, sinceMs: copiedMs = null } of spans) {
+      const sinceMs = volumeId === step.volumeId && all.length === 0 ? this.endOf(step) : copiedMs;
+      all.push((sinceMs ?? 0) < untilMs ? await this.between(volumeId, sinceMs, untilMs) : NO_CHANGES);
+    }
+    const { others, ...sum } = sumOf(all);
+    return { ...sum, others: others.filter((one) => one !== UNLOGGED) };
   }
 
   /**
@@ -147,8 +132,11 @@ export class States {
     if (!parent || !isHelper(prefixOf(this.project), parent.name)) return [state];
     const isAsBegun = await unlessGone(async () => {
       const history = await this.historyOf(branch);
-      const start = await history.lsnOf({ kind: 'lsn', lsn: parseLsn(branch.lsn) });
-      return !(await history.hasChanged(start, state.lsn ?? (await history.lsnOf(null))));
+      const end = state.lsn ?? (await history.lsnOf(null));
+      const { files, others, isComplete } = await history.tally(await this.lsnAt(branch, null), end);
+      // Only the end of a volume can have unlogged rows of its own.
+      if (state.lsn !== null) others.delete(UNLOGGED);
+      return files.size + others.size === 0 && isComplete;
     }, false);
     return isAsBegun
       ? [...(await this.equivalents({ branch: parent, lsn: parseLsn(branch.lsn) })), state]
@@ -156,23 +144,26 @@ export class States {
   }
 
   /** A command without an end either still runs, or was killed before the next one began. */
-  private endOfKilled({ pid, beganMs }: Step): number {
-    return isAlive(pid)
-      ? Infinity
-      : (this.steps.find((later) => later.beganMs > beganMs)?.beganMs ?? Infinity);
+  private endOf({ pid, beganMs, endedMs }: Step): number {
+    if (endedMs !== undefined || isAlive(pid)) return endedMs ?? Infinity;
+    return this.steps.find((later) => later.beganMs > beganMs)?.beganMs ?? Infinity;
   }
 
-  private async hasChangedSince({ branch, lsn }: State, endMs = Infinity, usual?: Changes): Promise<boolean> {
+  private async between(volumeId: string, sinceMs: number | null, untilMs: number): Promise<Changes> {
+    const branch = this.branchOf(volumeId);
+    if (!branch) return UNKNOWN;
+    const database = databaseNameOf(this.project, this.database.entry);
+    return unlessGone(async () => {
+      const [start, end] = [await this.lsnAt(branch, sinceMs), await this.lsnAt(branch, untilMs)];
+      return (await this.historyOf(branch)).changes(start, end, database);
+    }, UNKNOWN);
+  }
+
+  /** Null stands for the beginning of the volume, and Infinity for its end. */
+  private async lsnAt(branch: Branch, ms: number | null): Promise<Lsn> {
     const history = await this.historyOf(branch);
-    return history.hasChanged(
-      lsn!,
-      endMs === Infinity ? await history.lsnOf(null) : await this.lsnAt(branch, endMs),
-      usual,
-    );
-  }
-
-  private async lsnAt(branch: Branch, ms: number): Promise<Lsn> {
-    return (await this.historyOf(branch)).lsnOf(timeAt(ms));
+    if (ms === null) return history.lsnOf({ kind: 'lsn', lsn: parseLsn(branch.lsn) });
+    return history.lsnOf(ms === Infinity ? null : timeAt(ms));
   }
 
   private branchOf(volumeId: string): Branch | undefined {

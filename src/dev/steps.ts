@@ -22,6 +22,8 @@ export interface Step {
   readonly endedMs?: number;
   /** It gives the database another volume, so the state before it is the last one of `volumeId`. */
   readonly replaces?: true;
+  /** When it had prepared the next volume, whose later commits are those of clients. */
+  readonly copiedMs?: number;
   /** The ID of the step that it undoes. */
   readonly undoes?: string | undefined;
 }
@@ -30,11 +32,11 @@ export const stepsDirectory = ({ directory }: Project, key = ''): string =>
   path.join(directory, 'steps', key);
 const fileOf = (ms: number): string => `${new Date(ms).toISOString().slice(0, 10)}.jsonl`;
 
-/** Returns the step's ID, and the function that notes its end. */
+/** Returns the step's ID, and the functions that note its times. */
 export function beginStep(
   directory: string,
   step: Omit<Step, 'id' | 'pid' | 'beganMs' | 'endedMs'>,
-): { id: string; end: () => void } {
+): { id: string; copied: () => void; end: () => void } {
   // Commits have finer times. No process starts and commits within a millisecond, so rounding up is safe at both ends.
   const now = (): number => Date.now() + 1;
   const [id, beganMs] = [randomBytes(3).toString('hex'), now()];
@@ -43,7 +45,7 @@ export function beginStep(
     appendFileSync(path.join(directory, fileOf(beganMs)), `\n${JSON.stringify({ id, ...fields })}`);
   mkdirSync(directory, { recursive: true });
   append({ ...step, beganMs, pid: process.pid });
-  return { id, end: () => append({ endedMs: now() }) };
+  return { id, copied: () => append({ copiedMs: now() }), end: () => append({ endedMs: now() }) };
 }
 
 /** The oldest comes first. It also deletes the files that have expired. */

@@ -1,44 +1,91 @@
 /** The copy of a database that `aurora dev --temporary` gives to one command. */
 import { randomBytes } from 'node:crypto';
+import { renameBranch, setExpiration } from '../cluster/branches/delete/delete.js';
 import { identityOf } from '../cluster/branches/registry/registry.js';
+import { defaultServer } from '../cluster/default-server.js';
 import { clusterLayout } from '../cluster/directory/layout.js';
 import { lockSetUp } from '../cluster/directory/lock.js';
+import { localTime } from '../cluster/point-in-time/start.js';
 import { errorMessage } from '../base/errors.js';
-import { lookUp, type Ready } from './database.js';
-import { helperPrefix } from './names.js';
+import { shellWord } from '../base/shell-word.js';
+import { formatLsn } from '../engine/lsn.js';
+import { applyChoices } from './apply.js';
+import { branchesOf, describe, lastApplied, lookUp, type Ready } from './database.js';
+import { makeEmpty } from './empty.js';
+import { helperPrefix, KEPT_SUFFIX } from './names.js';
 import { createCopy, deleteOwn } from './prepare.js';
-import { clusterOf, prefixOf, type Say } from './project.js';
+import { clusterOf, prefixOf } from './project.js';
+import { States } from './states.js';
+import { namedState, type Work } from './undo.js';
+import { inheritStored, tryToCarry } from './unlogged.js';
 
 /**
  * An expired branch is deleted only while nobody holds its set-up lock. This process holds that for as long as it lives,
  * so the storage node deletes the copy after a kill, even if nobody runs `aurora dev` again.
  */
 const EXPIRES_MS = 20_000;
+const KEPT_MS = 24 * 3_600_000;
+
+export interface TemporaryOptions {
+  readonly isEmpty?: boolean | undefined;
+  /** The name of the state that it is a copy of. Default: the present. */
+  readonly state?: string | undefined;
+  readonly keepsFailed?: boolean | undefined;
+}
 
 export interface TemporaryCopy {
   readonly copy: Ready;
   /** Never rejects, so that the command's exit status stays. */
-  readonly remove: () => Promise<void>;
+  readonly remove: (hasFailed: boolean) => Promise<void>;
 }
 
-/** The caller holds the project's lock. */
-export async function temporaryCopy(original: Ready, say: Say): Promise<TemporaryCopy> {
-  const { project, key, entry } = original;
+/** The caller holds the project's lock. Throws DEV_UNKNOWN. */
+export async function temporaryCopy(
+  work: Omit<Work, 'states'>,
+  wanted: TemporaryOptions,
+): Promise<TemporaryCopy> {
+  const { ready, checkout, choices, say } = work;
+  const { project, key, entry, directory } = ready;
+  const root = clusterOf(project);
   const name = helperPrefix(prefixOf(project), 'temporary', key) + randomBytes(4).toString('hex');
+  const { branch: parent, lsn } =
+    wanted.state === undefined
+      ? { branch: entry, lsn: null }
+      : await States.use(project, ready, (states) => namedState({ ...work, states }, wanted.state!));
   let unlock: (() => void) | undefined;
+  let hasOwnRows = false;
   const options = {
-    parent: entry.name,
+    parent: lsn === null ? parent.name : `${parent.name}@${formatLsn(lsn)}`,
     expiresAt: new Date(Date.now() + EXPIRES_MS),
     settings: { synchronous_commit: 'off' },
-    allowedDestinations: entry.allowedDestinations,
-    onDirectory: async (root: string) => void (unlock ??= await lockSetUp(clusterLayout(root))),
+    allowedDestinations: choices.allow ?? entry.allowedDestinations,
+    onDirectory: async (root: string) => {
+      if (unlock) return;
+      unlock = await lockSetUp(clusterLayout(root));
+      const { entry: branch } = branchesOf(project, name)[0]!;
+      hasOwnRows = wanted.state !== undefined && lsn === null && (await inheritStored({ root, branch }));
+    },
   };
-  const { branch } = await createCopy(project, name, options, say);
-  const remove = async (): Promise<void> => {
-    await deleteOwn(project, name, say).catch((err: unknown) =>
-      say(`warning: the temporary database is left to the next "aurora dev": ${errorMessage(err)}`),
+  const made = await createCopy(project, name, options, say);
+  const copy = { ...ready, ...lookUp(root, identityOf(made.branch))! };
+  const { url, connection, isAttached } = await describe(copy, checkout);
+  if (wanted.isEmpty) await makeEmpty(defaultServer(copy.directory)!, connection, isAttached);
+  else if (!hasOwnRows) await tryToCarry(directory, made, say);
+  if ((wanted.isEmpty || wanted.state !== undefined) && lastApplied(project, key))
+    await applyChoices(project, copy, choices, say);
+  const keep = async (): Promise<void> => {
+    const expiresAt = new Date(Date.now() + KEPT_MS);
+    await setExpiration(root, name, expiresAt);
+    await renameBranch(root, name, name + KEPT_SUFFIX);
+    const until = localTime(expiresAt.toISOString().replace(/\.\d+/, ''));
+    say(`the command has failed, so its database is kept until ${until}, or until "aurora dev prune"`);
+    say(`connect to it with: aurora psql ${shellWord(url)}`);
+  };
+  const remove = async (hasFailed: boolean): Promise<void> => {
+    await (hasFailed && wanted.keepsFailed ? keep() : deleteOwn(project, name, say)).catch((err: unknown) =>
+      say(`warning: the next "aurora dev" deletes the temporary database: ${errorMessage(err)}`),
     );
     unlock?.();
   };
-  return { copy: { ...original, ...lookUp(clusterOf(project), identityOf(branch))! }, remove };
+  return { copy, remove };
 }

@@ -1,6 +1,7 @@
 /** Undo, checkpoints, rollback and reset: each gives a database a copy of another state, and keeps the previous one. */
 import { rm } from 'node:fs/promises';
-import pg from 'pg';
+import type { CreatedBranch } from '../cluster/branches/create/create.js';
+import { withPrivateServer } from '../cluster/branches/private-server.js';
 import { setExpiration } from '../cluster/branches/delete/delete.js';
 import { BranchRegistry, MAIN } from '../cluster/branches/registry/registry.js';
 import { inSession } from '../cluster/computes/own-session.js';
@@ -11,21 +12,34 @@ import { onlyWarnings } from '../cluster/operation/operation.js';
 import { Cluster } from '../cluster/records/cluster.js';
 import { restoreInPlace } from '../cluster/restore/in-place.js';
 import { restoreBranch } from '../cluster/restore/of-branch.js';
-import { DbError, fallBackTo } from '../base/errors.js';
-import { readChoices } from './choices.js';
-import { branchesOf, describe, isTemporary, lookUp, type Found, type Ready } from './database.js';
+import { DbError, isDbError, reworded } from '../base/errors.js';
+import { applyChoices, applyOnce } from './apply.js';
+import { readChoices, type Choices } from './choices.js';
+import {
+  branchesOf,
+  describe,
+  isTemporary,
+  lookUp,
+  readyDatabase,
+  type Found,
+  type Ready,
+} from './database.js';
+import { makeEmpty } from './empty.js';
 import type { Checkout } from './git.js';
 import { helperPrefix } from './names.js';
+import { settled } from './owners.js';
 import { databaseOf, parentOrDefault, type Ownership } from './ownership.js';
 import { deleteOwn, managerOf, startDatabase, withDatabase } from './prepare.js';
-import { clusterOf, prefixOf, type Say } from './project.js';
+import { clusterOf, prefixOf, whileUnusable, type Say } from './project.js';
+import { readClaims } from './records.js';
 import { isGone, States, type State } from './states.js';
 import { beginStep, KEPT_MS, stepsDirectory, type Step } from './steps.js';
+import { isAny, type Changes } from './summary.js';
+import { carryUnlogged, inheritStored, TIMEOUT_MS, tryToCarry } from './unlogged.js';
 import { existingProject } from './upkeep.js';
 
 /** Each previous state takes up to a segment of WAL, besides its own changes. */
 const STATES_MAX = 30;
-const TIMEOUT_MS = 60_000;
 
 /** A state that `aurora dev rollback` can return to. */
 export interface DevState {
@@ -35,17 +49,37 @@ export interface DevState {
   readonly time: string;
   /** The command that began in this state; null for a checkpoint. */
   readonly before: string | null;
-  /** Whether that command has changed the data; null for a checkpoint. */
+  /** Whether the data has changed while that command ran, or may have; null for a checkpoint. */
   readonly hasChanged: boolean | null;
+  /** What it and other programs have committed meanwhile; null for a checkpoint. */
+  readonly changes: Changes | null;
+}
+
+/** What an undo takes back. */
+export interface Undone {
+  readonly step: Step;
+  /** What was committed while the step ran. */
+  readonly changes: Changes;
+  /** What was committed after it. */
+  readonly laterChanges: Changes;
+  /** The name of the state that it has replaced; null for a dry run. */
+  readonly previous: string | null;
 }
 
 /** What all these operations work with. */
-interface Work {
+export interface Work {
   readonly ready: Ready;
   readonly ownership: Ownership;
   readonly states: States;
   readonly checkout: Checkout;
+  readonly choices: Choices;
   readonly say: Say;
+}
+
+interface WorkOptions {
+  /** The operation changes nothing, so it waits for no command of another work tree. */
+  readonly onlyReads?: boolean | undefined;
+  readonly allowsTemporary?: boolean | undefined;
 }
 
 /** Throws DEV_UNKNOWN, and USAGE_OPTION under `aurora dev --temporary`. */
@@ -53,17 +87,23 @@ export function withStates<T>(
   checkout: Checkout,
   say: Say,
   operation: (work: Work) => Promise<T>,
+  { onlyReads, allowsTemporary }: WorkOptions = {},
 ): Promise<T> {
   existingProject(checkout);
-  return withDatabase(checkout, readChoices(checkout.top), say, (ready, ownership) => {
-    if (isTemporary(ready.project, ready))
+  const choices = readChoices(checkout.top);
+  const work = (ready: Ready, ownership: Ownership): Promise<T> => {
+    if (isTemporary(ready.project, ready) && !allowsTemporary)
       throw new DbError('USAGE_OPTION', 'a temporary database has no earlier states', {
-        hint: 'Run this command before "aurora dev --temporary", and not under it.',
+        hint: 'Choose the data that it begins with, by adding --empty or --state NAME to "aurora dev --temporary".',
       });
     return States.use(ready.project, ready, (states) =>
-      operation({ ready, ownership, states, checkout, say }),
+      operation({ ready, ownership, states, checkout, choices, say }),
     );
-  });
+  };
+  const ready = onlyReads ? readyDatabase(checkout, choices) : null;
+  return ready
+    ? work(ready, { project: ready.project, claims: settled(readClaims(ready.project)) })
+    : withDatabase(checkout, choices, say, work);
 }
 
 /** Lists the checkpoints and the last `limit` steps, the oldest first. */
@@ -74,48 +114,86 @@ export async function listStates(work: Work, limit: number): Promise<DevState[]>
     time: entry.createdAt,
     before: null,
     hasChanged: null,
+    changes: null,
   }));
+  await flushWal(work.ready);
   for (const step of states.steps.slice(-limit)) {
-    const hasChanged = await states.hasChanged(step);
-    if (hasChanged !== null)
+    const changes = await states.changesOf(step);
+    if (changes !== null)
       listed.push({
         name: step.id,
         time: new Date(step.beganMs).toISOString(),
         before: step.title,
-        hasChanged,
+        hasChanged: isAny(changes),
+        changes,
       });
   }
   return listed.sort((a, b) => a.time.localeCompare(b.time));
 }
 
-/** Returns the step that is undone, and the name of the state that this replaces. Throws DEV_UNKNOWN. */
-export async function undo(work: Work): Promise<{ step: Step; previous: string }> {
-  const { states, say } = work;
-  const step = await states.lastChange();
-  const hasLaterChanges = await states.hasLaterChanges(step);
-  const previous = await replace(work, (await states.before(step))!, {
-    title: `aurora dev undo (of ${step.id})`,
-    undoes: step.id,
-  });
-  const skipped = states.steps.slice(
-    states.steps.findLastIndex((one) => one === step || one.replaces) + 1,
-  ).length;
-  if (skipped > 0)
-    say(`note: it has passed over ${skipped} later command${skipped > 1 ? 's' : ''} that changed nothing`);
-  if (hasLaterChanges) say('note: what other programs have changed since that command is undone too');
-  return { step, previous };
+/** An asynchronous commit reaches the storage node a moment after its command has ended. */
+async function flushWal({ project, entry, directory }: Ready): Promise<void> {
+  if ((await managerOf(project).branches.server(entry.name))?.asleepSince) return;
+  const flush =
+    "select pg_logical_emit_message(false, 'aurora dev', '', true) where pg_current_wal_insert_lsn() > pg_current_wal_flush_lsn()";
+  await inSession(defaultServer(directory)!, null, (wire) => sql(wire, flush));
 }
 
-/** Throws DEV_UNKNOWN. */
-export async function rollBack(work: Work, name: string): Promise<void> {
+/** Throws DEV_UNKNOWN, and as replace(). */
+export async function undo(work: Work, { isDryRun = false, dropsUnlogged = false }): Promise<Undone> {
+  const { ready, states } = work;
+  await flushWal(ready);
+  const last = await states.lastChange();
+  const { step, changes } = last;
+  if (isDryRun) return { step, changes, laterChanges: await states.changesAfter(last), previous: null };
+  const previous = await replace(
+    work,
+    (await states.before(step))!,
+    { title: `aurora dev undo (of ${step.id})`, undoes: step.id },
+    keepingUnlogged(work, dropsUnlogged),
+  );
+  // Programs have written until their sessions were ended.
+  return States.use(ready.project, ready, async (now) => {
+    const recount = step.endedMs === undefined ? await now.changesOf(step, last.spans[0].untilMs) : null;
+    return { step, changes: recount ?? changes, laterChanges: await now.changesAfter(last), previous };
+  });
+}
+
+/** Finds a checkpoint, or the state before a step. Throws DEV_UNKNOWN. */
+export async function namedState(
+  work: Pick<Work, 'ready' | 'ownership' | 'states'>,
+  name: string,
+): Promise<State> {
   const { states } = work;
   const checkpoint = usableCheckpoints(work).find((one) => one.name === name);
   const step = states.steps.find(({ id }) => id === name);
   const state = checkpoint ? { branch: checkpoint.entry, lsn: null } : step && (await states.before(step));
-  if (state) return void (await replace(work, state, { title: `aurora dev rollback ${name}` }));
+  if (state) return state;
   throw unknown(
     step ? `state "${name}" is no longer kept` : `this database has no checkpoint or state "${name}"`,
   );
+}
+
+/** Throws DEV_UNKNOWN, and as replace(). */
+export async function rollBack(work: Work, name: string, dropsUnlogged: boolean): Promise<void> {
+  const step = { title: `aurora dev rollback ${name}` };
+  await replace(work, await namedState(work, name), step, keepingUnlogged(work, dropsUnlogged));
+}
+
+/** The last state of a stopped volume has unlogged rows of its own. Any other state gets the present ones. */
+function keepingUnlogged({ ready, say }: Work, dropsUnlogged: boolean): OnCopy {
+  return async (made, { lsn }) => {
+    if (lsn === null && (await inheritStored(made))) return;
+    if (dropsUnlogged) return tryToCarry(null, made, say);
+    const kept = await carryUnlogged(ready.directory, made, say).catch((err: unknown) => {
+      if (!isDbError(err, 'SQL_FAILED')) throw err;
+      throw reworded(err, err.message, {
+        hint: 'Nothing has changed. To go on with empty unlogged tables, add --empty-unlogged.',
+      });
+    });
+    if (kept.length > 0)
+      say(`note: unlogged tables have no history, and keep their present rows: ${kept.join(', ')}`);
+  };
 }
 
 /** `from` is a Git branch, or a branch of the cluster. Default: the parent. Returns the source's name. Throws BRANCH_PROTECTED, DEV_UNKNOWN. */
@@ -146,26 +224,34 @@ export async function reset(work: Work, from: string | undefined): Promise<strin
         hint: 'Name another Git branch with --from, or begin again without data: aurora dev reset --empty',
       },
     );
-  if (!project.source) await startDatabase(project, source, say);
+  if (source.entry.name !== project.source?.parent) await startDatabase(project, source, say);
   await replace(
     work,
     { branch: source.entry, lsn: null },
     { title: `aurora dev reset${from === undefined ? '' : ` --from ${from}`}` },
+    (made) => tryToCarry(source.entry.name === project.source?.parent ? null : source.directory, made, say),
   );
   return source.entry.name;
 }
 
-/** Drops the database of the URL and creates it again, as a step like any command. Returns its name. */
-export async function resetToEmpty({ ready, checkout }: Work): Promise<string> {
-  const { database, role } = (await describe(ready, checkout)).connection;
-  const step = { title: 'aurora dev reset --empty', volumeId: ready.entry.volumeId };
-  const { end } = beginStep(stepsDirectory(ready.project, ready.key), step);
-  const [name, owner] = [database, role].map(pg.escapeIdentifier);
-  await inSession(defaultServer(ready.directory)!, 'template1', async (wire) => {
-    await sql(wire, `drop database if exists ${name} with (force)`);
-    await sql(wire, `create database ${name} owner ${owner}`);
-  }).finally(end);
-  return database;
+/** Returns the name of the URL's database. */
+export async function resetToEmpty(work: Work): Promise<string> {
+  const { ready, checkout, choices, say } = work;
+  const { connection, isAttached } = await describe(ready, checkout);
+  if (isTemporary(ready.project, ready)) {
+    await makeEmpty(defaultServer(ready.directory)!, connection, isAttached);
+    await applyChoices(ready.project, ready, choices, say);
+  } else
+    await replace(
+      work,
+      { branch: ready.entry, lsn: null },
+      { title: 'aurora dev reset --empty' },
+      ({ root }) =>
+        withPrivateServer({ root, timeoutMs: TIMEOUT_MS }, (server) =>
+          makeEmpty(server, connection, isAttached),
+        ),
+    );
+  return connection.database;
 }
 
 /** Throws USAGE_BRANCH_NAME, BRANCH_EXISTS. */
@@ -180,7 +266,13 @@ export async function createCheckpoint({ ready, say }: Work, name: string): Prom
       hint: `Choose another name, or delete it first: aurora dev checkpoint --delete ${name}`,
     });
   const branch = helperPrefix(prefixOf(project), 'checkpoint', key) + name;
-  await managerOf(project).branches.create(branch, { parent: entry.name, start: false, warn: say });
+  const made = await managerOf(project).branches.create(branch, {
+    parent: entry.name,
+    start: false,
+    warn: say,
+  });
+  await tryToCarry(ready.directory, made, say);
+  await removeCaches(made.root);
 }
 
 /** Throws DEV_UNKNOWN. */
@@ -191,7 +283,10 @@ export async function deleteCheckpoint({ ready, say }: Work, name: string): Prom
 }
 
 /** A checkpoint of the default branch serves all Git branches that have none of its name. */
-function usableCheckpoints({ ready, ownership }: Work): (Found & { name: string })[] {
+function usableCheckpoints({
+  ready,
+  ownership,
+}: Pick<Work, 'ready' | 'ownership'>): (Found & { name: string })[] {
   const all = [ready.key, parentOrDefault(ownership, undefined).key].flatMap((key) =>
     checkpointsOf(ready, key),
   );
@@ -208,12 +303,22 @@ function unknown(message: string): DbError {
   return new DbError('DEV_UNKNOWN', message, { hint: 'List its states with: aurora dev history' });
 }
 
-/** Gives the database a copy of `state`, and returns the name by which a rollback finds the previous one. */
-async function replace(work: Work, state: State, step: Pick<Step, 'title' | 'undoes'>): Promise<string> {
-  const { ready, states, say } = work;
+type OnCopy = (made: CreatedBranch, of: State) => Promise<void>;
+
+/**
+ * Gives the database a copy of `state`, and returns the name by which a rollback finds the previous one. If `onCopy`
+ * fails, the database stays as it was.
+ */
+async function replace(
+  work: Work,
+  state: State,
+  step: Pick<Step, 'title' | 'undoes'>,
+  onCopy: OnCopy,
+): Promise<string> {
+  const { ready, states, choices, say } = work;
   const { project, key, entry } = ready;
-  const candidates = await states.equivalents(state);
-  const { id, end } = beginStep(stepsDirectory(project, key), {
+  const candidates = state.branch === entry ? [state] : await states.equivalents(state);
+  const { id, copied, end } = beginStep(stepsDirectory(project, key), {
     ...step,
     volumeId: entry.volumeId,
     replaces: true,
@@ -221,12 +326,12 @@ async function replace(work: Work, state: State, step: Pick<Step, 'title' | 'und
   const options = {
     root: clusterOf(project),
     preserveAs: helperPrefix(prefixOf(project), 'state', key) + id,
-    keepsUnlogged: true,
+    onCopy: (made: CreatedBranch) => onCopy(made, state).then(copied),
     timeoutMs: TIMEOUT_MS,
     progress: onlyWarnings(say),
   };
   // Once the server is being stopped, a ^C would only leave it so.
-  await Interrupt.during('process', async (interrupt) => {
+  const exchange = async (interrupt: Interrupt): Promise<void> => {
     for (const { branch, lsn } of candidates)
       try {
         const source = { name: branch.name, moment: lsn === null ? null : ({ kind: 'lsn', lsn } as const) };
@@ -242,10 +347,11 @@ async function replace(work: Work, state: State, step: Pick<Step, 'title' | 'und
       } catch (err) {
         if (!isGone(err) || branch === state.branch) throw err;
       }
-  });
-  end();
+    end();
+    await applyOnce(project, lookUp(clusterOf(project), key)!, choices, say);
+  };
+  await whileUnusable(project, key, () => Interrupt.during('process', exchange));
   await limitStates(ready, say);
-  await warnOfUnlogged(work);
   return id;
 }
 
@@ -259,21 +365,14 @@ async function limitStates({ project, key }: Ready, say: Say): Promise<void> {
     const isOver = isShared ? Date.parse(expiresAt ?? '') < Date.now() : ++unshared > STATES_MAX;
     if (isOver && !isProtected) await deleteOwn(project, name, say);
     else if (expiresAt === null) {
-      // The cache of its compute may be as large as the database.
-      for (const { dir } of Cluster.use(directory, ({ manifest }) => manifest.computes))
-        await rm(dir, { recursive: true, force: true });
+      await removeCaches(directory);
       await setExpiration(root, name, new Date(Date.now() + KEPT_MS));
     }
   }
 }
 
-async function warnOfUnlogged({ ready, checkout, say }: Work): Promise<void> {
-  const now = { ...ready, ...lookUp(clusterOf(ready.project), ready.key)! };
-  const { database } = (await describe(now, checkout)).connection;
-  const query =
-    "select oid::regclass from pg_class where relpersistence = 'u' and relkind = 'r' and pg_relation_size(oid) = 0";
-  const rows = await inSession(defaultServer(now.directory)!, database, (wire) => sql(wire, query)).catch(
-    fallBackTo([]), // that state may lack the database
-  );
-  if (rows.length > 0) say(`warning: unlogged tables have no history, and are empty now: ${rows.join(', ')}`);
+/** The cache of a stopped compute may be as large as the database. */
+async function removeCaches(directory: string): Promise<void> {
+  for (const { dir } of Cluster.use(directory, ({ manifest }) => manifest.computes))
+    await rm(dir, { recursive: true, force: true });
 }

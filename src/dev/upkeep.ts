@@ -5,17 +5,18 @@ import type { ListedBranch } from '../cluster/branches/list/list.js';
 import { assertIdentifier } from '../cluster/branches/passwords/own-password.js';
 import { homeOf, stopComputes } from '../cluster/branches/registry/branch-directory.js';
 import { MAIN } from '../cluster/branches/registry/registry.js';
-import { destroyCluster } from '../cluster/destroy.js';
+import { destroyCluster, placesOf } from '../cluster/destroy.js';
 import { ClusterManager } from '../cluster/manager/manager.js';
 import { unlessAbsent } from '../base/absent-files.js';
 import { DbError, fallBackTo, isDbError } from '../base/errors.js';
 import { branchesOf, hasStorage, isTemporary, lookUp, type Found } from './database.js';
 import type { Checkout } from './git.js';
-import { gitBranchOf, isHelper } from './names.js';
+import { gitBranchOf, isHelper, KEPT_SUFFIX } from './names.js';
 import { settled } from './owners.js';
 import type { Ownership } from './ownership.js';
 import { deleteOwn, managerOf, startProject, startStorage } from './prepare.js';
 import {
+  ALL,
   allProjects,
   clusterOf,
   directoryOf,
@@ -27,6 +28,7 @@ import {
   repositoryOf,
   saveProject,
   whileLocked,
+  whileUnusable,
   withProject,
   type Project,
   type Say,
@@ -56,7 +58,7 @@ export interface DevProject {
   readonly bytes: number | null;
 }
 
-export interface DevStatus extends Omit<DevProject, 'isGone' | 'bytes'> {
+export interface DevStatus extends Omit<DevProject, 'isGone'> {
   readonly databases: {
     /** The name of its branch in the cluster. */
     readonly branch: string;
@@ -111,7 +113,7 @@ export function listBranches(checkout: Checkout, say: Say): Promise<DevBranch[]>
         ...(isHelper(prefixOf(project), details.parent ?? '') && {
           parent: project.source?.parent ?? parent ?? null,
         }),
-        ...(key === MAIN && { parent: null }),
+        ...(key === MAIN && { parent: null, parentId: '' }),
         // Those URLs would lack the password.
         ...{ url: undefined, jdbcUrl: undefined, connection: undefined },
         gitBranch: gitBranchOf(head),
@@ -142,6 +144,7 @@ export async function statusOf(checkout: Checkout): Promise<DevStatus> {
     repository,
     cluster,
     isRunning: hasStorage(cluster),
+    bytes: diskBytes(project),
     databases: await Promise.all(databases),
   };
 }
@@ -149,7 +152,7 @@ export async function statusOf(checkout: Checkout): Promise<DevStatus> {
 /** In a cluster that the project has only named, this stops its branches and nothing else. False: nothing ran. */
 export function stopProject(checkout: Checkout, say: Say): Promise<boolean> {
   const project = existingProject(checkout);
-  return whileLocked(project.directory, async () => {
+  const stop = async (): Promise<boolean> => {
     if (!project.source)
       return managerOf(project)
         .stop({ warn: say })
@@ -159,7 +162,8 @@ export function stopProject(checkout: Checkout, say: Say): Promise<boolean> {
     );
     for (const { directory } of running) await stopComputes(directory);
     return running.length > 0;
-  });
+  };
+  return whileLocked(project.directory, () => whileUnusable(project, ALL, stop));
 }
 
 export function listProjects(): DevProject[] {
@@ -169,14 +173,18 @@ export function listProjects(): DevProject[] {
     isGone: !hasRepository(project),
     cluster: clusterOf(project),
     isRunning: hasCluster(project) && hasStorage(clusterOf(project)),
-    bytes: project.source ? null : diskBytes(project.directory),
+    bytes: diskBytes(project),
   }));
 }
 
-/** du also prints a total when it fails because a file has vanished meanwhile. */
-function diskBytes(directory: string): number | null {
-  const kilobytes = /^\d+/.exec(spawnSync('du', ['-sk', directory], { encoding: 'utf8' }).stdout ?? '');
-  return kilobytes && 1024 * Number(kilobytes[0]);
+/** Includes history, WAL and the computes' caches. du also prints a total when it fails because a file has vanished meanwhile. */
+export function diskBytes(project: Project): number | null {
+  if (project.source) return null;
+  const places = [project.directory, ...(hasCluster(project) ? placesOf(clusterOf(project)) : [])];
+  const outside = places.filter((one) => !one.startsWith(`${project.directory}/`));
+  const { stdout } = spawnSync('du', ['-skc', ...outside], { encoding: 'utf8' });
+  const kilobytes = /(\d+)\s.*\n$/.exec(stdout ?? '');
+  return kilobytes && 1024 * Number(kilobytes[1]);
 }
 
 /** `onDeleted` is called for each branch at once, so that a later failure hides no deletion. */
@@ -194,13 +202,14 @@ export function pruneBranches(
       const { name } = found.entry;
       if (
         used.includes(found.key) ||
-        isTemporary(project, found) ||
-        kept.some((key) => isHelper(prefix, name, key))
+        (isTemporary(project, found)
+          ? !name.endsWith(KEPT_SUFFIX)
+          : kept.some((key) => isHelper(prefix, name, key)))
       )
         continue;
       try {
         await deleteOwn(project, name, say);
-        if (!isHelper(prefix, name)) onDeleted(name);
+        if (!isHelper(prefix, name) || isTemporary(project, found)) onDeleted(name);
       } catch (err) {
         if (isDbError(err, 'BRANCH_PROTECTED')) say(`note: not deleted: ${err.message}`);
         else if (!isDbError(err, 'BRANCH_UNKNOWN')) throw err; // it has expired meanwhile
@@ -228,7 +237,7 @@ export function destroyProject({ id, directory }: Project, say: Say): Promise<vo
   return whileLocked(directory, async () => {
     const project = readProject(directory);
     if (!project) throw noProject(`project "${id}"`);
-    if (!project.source) await destroyCluster(clusterOf(project));
+    if (!project.source) await whileUnusable(project, ALL, () => destroyCluster(clusterOf(project)));
     else if (!hasCluster(project))
       say(`warning: no branch is deleted, because "${clusterOf(project)}" has no cluster`);
     else {

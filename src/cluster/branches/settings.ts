@@ -3,11 +3,12 @@
  * that `aurora config` has changed in a branch are also in its registry entry, and are set again in each new
  * volume.
  */
+import type pg from 'pg';
 import { sessionOptions, SUPERUSER_SESSION_SETTINGS } from '../../postgres/session-settings.js';
 import { inSomeDatabase, openDatabase } from '../../postgres/some-database.js';
 import { errorMessage, isDbError } from '../../base/errors.js';
 import { connect } from '../../pgwire/client/connect.js';
-import { resolveConnection } from '../../pgwire/client/options.js';
+import { resolveConnection, type DefaultServer } from '../../pgwire/client/options.js';
 import { changeSettings, type SettingChange } from '../computes/settings.js';
 import { clusterLayout } from '../directory/layout.js';
 import type { Operation } from '../operation/operation.js';
@@ -43,25 +44,35 @@ export async function applySettings(
 ): Promise<void> {
   const changes = Object.entries(settings ?? {}).map(([name, value]) => ({ name, value }));
   if (changes.length === 0) return;
-  await withPrivateServer({ root, timeoutMs }, async (server) => {
-    const options = {
-      ...server,
-      applicationName: 'aurora config',
-      sessionOptions: sessionOptions(SUPERUSER_SESSION_SETTINGS),
-      neverPassword: true,
-    };
-    const client = await inSomeDatabase(
-      (database) => connect({ ...resolveConnection(options, {}, null), database }, options),
-      () => openDatabase(server),
-    );
-    try {
+  await withPrivateServer({ root, timeoutMs }, (server) =>
+    withSettingsClient(server, async (client) => {
       for (const change of changes)
         await changeSettings(client, [change]).catch((err: unknown) => {
           if (!isDbError(err, 'USAGE_SETTING') && !isDbError(err, 'SQL_FAILED')) throw err;
           progress(`warning: the branch loses its setting "${change.name}": ${errorMessage(err)}`);
         });
-    } finally {
-      await client.end();
-    }
-  });
+    }),
+  );
+}
+
+/** Runs `work` in a session for changeSettings(). */
+export async function withSettingsClient<T>(
+  server: DefaultServer,
+  work: (client: pg.Client) => Promise<T>,
+): Promise<T> {
+  const options = {
+    ...server,
+    applicationName: 'aurora config',
+    sessionOptions: sessionOptions(SUPERUSER_SESSION_SETTINGS),
+    neverPassword: true,
+  };
+  const client = await inSomeDatabase(
+    (database) => connect({ ...resolveConnection(options, {}, null), database }, options),
+    () => openDatabase(server),
+  );
+  try {
+    return await work(client);
+  } finally {
+    await client.end();
+  }
 }

@@ -1,6 +1,7 @@
 /** A tool's connections to a cluster's storage nodes, which are reused from one request to the next. */
 import { clusterLayout, homeOfBranch, type ClusterLayout } from '../directory/layout.js';
 import { type StorageNodeInfo, type VolumeInfo } from '../records/manifest.js';
+import { storagePid } from '../directory/running.js';
 import { DbError, errorMessage, isDbError } from '../../base/errors.js';
 import { shellWord } from '../../base/shell-word.js';
 import { toolAccess, type ToolAccess } from '../tls/access.js';
@@ -10,6 +11,9 @@ import { Cluster } from '../records/cluster.js';
 import type { NodeStatus } from '../../net/node-status.js';
 
 export const ASK_TIMEOUT_MS = 3000;
+
+/** A developer's cluster has one node, on a machine that builds and tests may keep busy. So a slow answer is waited for. */
+const DEVELOPMENT_PATIENCE_MS = 30_000;
 
 const MISSED_MS = 2000;
 /**
@@ -100,10 +104,17 @@ export class NodeClients {
   /** Builds INSPECT_NO_NODE, with the reason from `first`. */
   noNode(first?: NodeAnswer<unknown>): DbError {
     const which = this.node === undefined ? 'no storage node' : `storage node ${this.node}`;
+    const home = shellWord(this.home);
+    const isSlow =
+      isDbError(first?.cause, 'NET_TIMEOUT') && storagePid(clusterLayout(this.home), first.id) !== null;
     return new DbError(
       'INSPECT_NO_NODE',
       `${which} of cluster "${this.layout.root}" ${this.node === undefined ? 'can' : 'cannot'} be reached (${first?.problem ?? 'all connections are lost'})`,
-      { hint: `Start the cluster with: aurora start -D ${shellWord(this.home)}` },
+      {
+        hint: isSlow
+          ? `It is running, but may be busy. Run the command again, or check it with: aurora status -D ${home}`
+          : `Start the cluster with: aurora start -D ${home}`,
+      },
     );
   }
 
@@ -205,15 +216,22 @@ export class NodeClients {
     access: ToolAccess,
     node: StorageNodeInfo,
     question: (client: StorageClient) => Promise<T>,
+    begunMs = performance.now(),
   ): Promise<NodeAnswer<T>> {
     const { id, host, port } = node;
     const address = `${host}:${port}`;
     const missed = this.missed.get(id);
-    const begunMs = performance.now();
     if (missed && begunMs - missed.atMs < MISSED_MS) return { ...missed.answer, address };
     try {
       return { id, address, value: await question(await this.clientOf(node, access)), problem: null };
     } catch (err) {
+      if (
+        isDbError(err, 'NET_TIMEOUT') &&
+        !this.closed &&
+        performance.now() - begunMs < DEVELOPMENT_PATIENCE_MS &&
+        Cluster.use(this.home, ({ manifest }) => manifest.cluster.isForDevelopment)
+      )
+        return this.askNode(access, node, question, begunMs);
       const answer = { id, address, value: null, problem: errorMessage(err), cause: err };
       if (performance.now() - begunMs > SLOW_MS) this.missed.set(id, { atMs: performance.now(), answer });
       return answer;

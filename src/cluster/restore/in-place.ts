@@ -5,7 +5,6 @@
  */
 import { parseMoment } from '../../engine/moment.js';
 import { makeBranch, type CreatedBranch } from '../branches/create/create.js';
-import { inheritUnlogged } from '../branches/create/inherit-unlogged.js';
 import { deleteBranch } from '../branches/delete/delete.js';
 import type { BranchAt } from '../branches/registry/branch-directory.js';
 import { syncBranches } from '../branches/registry/hosts.js';
@@ -33,8 +32,8 @@ export interface RestoreOptions extends OperationRequest {
   readonly to: string | BranchAt;
   /** The name of the previous state. Default: one with the present time. */
   readonly preserveAs?: string;
-  /** If the source of the copy was stopped cleanly at that moment, main gets its unlogged rows. */
-  readonly keepsUnlogged?: boolean;
+  /** Changes the copy before any client can see it. If it fails, main stays as it was. */
+  readonly onCopy?: (made: CreatedBranch) => Promise<void>;
   /**
    * Cancels the restore, and leaves the cluster as it was. It is ignored once the server is being stopped.
    */
@@ -165,13 +164,13 @@ export async function giveUpKept(
 
 /** Makes the branch that is to become main, under a temporary name. */
 async function branchAt(
-  { root, timeoutMs, progress }: Operation,
+  { root, progress }: Operation,
   from: BranchAt,
   name: string,
-  { keepsUnlogged, stop }: RestoreOptions,
+  { onCopy, stop }: RestoreOptions,
 ): Promise<CreatedBranch> {
   const made = await makeBranch(root, { root, name, from, stop, progress });
-  if (keepsUnlogged) await inheritUnlogged(made, timeoutMs);
+  await onCopy?.(made);
   const { lsn, committedAt } = made.branch;
   const newest = committedAt === null ? '' : `; its newest commit is of ${localTime(committedAt)}`;
   progress(`the cluster as of ${lsn} is a branch now${newest}`);

@@ -6,7 +6,6 @@ import { randomUUID } from 'node:crypto';
 import { DbError } from '../../base/errors.js';
 import { parseMoment } from '../../engine/moment.js';
 import { makeBranch, type CreateBranchOptions, type CreatedBranch } from '../branches/create/create.js';
-import { inheritUnlogged } from '../branches/create/inherit-unlogged.js';
 import { assertGivenUp, assertUnused } from '../branches/delete/delete.js';
 import { assertInitSql, digestOf, storedInitSql } from '../branches/init-sql/stored-script.js';
 import { homeOf, type BranchAt } from '../branches/registry/branch-directory.js';
@@ -44,8 +43,8 @@ export interface RestoreBranchOptions extends OperationRequest {
   readonly preserveAs?: string | undefined;
   /** Keep it also without `preserveAs`, under a name that is chosen here. */
   readonly keeps?: boolean;
-  /** If the source was stopped cleanly at that moment, the branch gets its unlogged rows. */
-  readonly keepsUnlogged?: boolean;
+  /** Changes the copy before any client can see it. If it fails, the branch stays as it was. */
+  readonly onCopy?: (made: CreatedBranch) => Promise<void>;
   /** Init SQL that replaces the branch's, now and for later resets. */
   readonly initSql?: string | undefined;
   /** Stops its init SQL, and nothing after that. */
@@ -79,7 +78,7 @@ export async function restoreBranch(options: RestoreBranchOptions): Promise<Rest
   const home = homeOf(options.root);
   await syncBranches(home);
   return withCluster({ ...options, root: home, warn: options.progress }, async (context) => {
-    const { layout, timeoutMs } = context;
+    const { layout } = context;
     if (Journal.interrupted(home).length > 0) await whileChanging(layout, () => finishReplacements(context));
     const first = planOf(home, options);
     await options.onDirectory?.(first.oldRoot);
@@ -94,7 +93,7 @@ export async function restoreBranch(options: RestoreBranchOptions): Promise<Rest
           assertSameBranch(first, plan);
           await assertUnused(plan.oldRoot);
           const made = prepared ?? (await makeBranch(home, wishesOf(context, plan, temporary, options)));
-          if (options.keepsUnlogged && !prepared) await inheritUnlogged(made, timeoutMs);
+          await options.onCopy?.(made);
           return exchange(context, journal, plan, made, options);
         }),
       );

@@ -65,16 +65,21 @@ export function currentRows(source: CatalogSource, catalog: number): Promise<Map
   return rowsOf(source, sharedCatalog(source.relmaps, catalog));
 }
 
-/** As currentRows(), for the catalog in this file. */
-export async function rowsOf(source: CatalogSource, file: RelFileLocator): Promise<Map<number, Buffer>> {
+/** Returns a function that tells whether a transaction has committed. */
+export function commitTest(source: CatalogSource): (xid: number) => Promise<boolean> {
   const xactPages = new Map<number, Buffer>();
-  const isCommitted = async (xid: number): Promise<boolean> => {
+  return async (xid) => {
     if (xid < FIRST_NORMAL_XID) return xid !== 0;
     const pageno = Math.floor(xid / XACTS_PER_PAGE);
     const page = xactPages.get(pageno) ?? (await source.xactPage(pageno));
     xactPages.set(pageno, page);
     return ((page[(xid % XACTS_PER_PAGE) >> 2]! >> (2 * (xid % 4))) & 3) === XactStatus.committed;
   };
+}
+
+/** As currentRows(), for the catalog in this file. */
+export async function rowsOf(source: CatalogSource, file: RelFileLocator): Promise<Map<number, Buffer>> {
+  const isCommitted = commitTest(source);
   const rows = new Map<number, Buffer>();
   for (const page of await source.pages(file))
     for (const tuple of tuplesOf(page))

@@ -14,6 +14,7 @@ export const CLASS_AT = { relname: 4, relnamespace: 68, reltype: 72, relfilenode
 /** The adjacent columns relpersistence and relkind, for unlogged tables and sequences. */
 const UNLOGGED_KINDS = ['ur', 'uS'];
 const NAMES_MAX = 10;
+export const EMPTIED_NOTE = 'note: as in PostgreSQL, unlogged tables and sequences are empty';
 
 /** Lists the unlogged tables and sequences among these files, as database.schema.name. */
 export async function unloggedNames(
@@ -60,7 +61,7 @@ export function emptiedNotice(names: readonly string[], where: string): string[]
     .slice(0, NAMES_MAX)
     .map((name) => printable(name))
     .join(', ');
-  return [`note: as in PostgreSQL, unlogged tables and sequences are empty ${where}: ${shown}${more}`];
+  return [`${EMPTIED_NOTE} ${where}: ${shown}${more}`];
 }
 
 export function quoted(name: string): string {
