@@ -100,7 +100,9 @@ async function copyRows(from: Wire, to: Wire, say: Say): Promise<string[]> {
   const [sources, all] = await Promise.all([relationsOf(from), relationsOf(to)]);
   const [targets, filled] = [all.filter(({ isUnlogged }) => isUnlogged), [] as string[]];
   const failedIn = (name: string) => (err: unknown) => {
-    throw isDbError(err) ? reworded(err, `could not keep the unlogged rows of ${name}: ${err.message}`, {}) : err;
+    throw isDbError(err)
+      ? reworded(err, `could not keep the unlogged rows of ${name}: ${err.message}`, {})
+      : err;
   };
   for (const { oid, name, isSequence, columns } of targets) {
     // A table or a column may have been renamed since.

@@ -2,7 +2,9 @@
 import assert from 'node:assert/strict';
 import { existsSync } from 'node:fs';
 import path from 'node:path';
-import type { DevBranch, DevProject } from '../../src/dev/upkeep.js';
+import { defaultServer } from '../../src/cluster/default-server.js';
+import { branchLayouts } from '../../src/cluster/directory/layout.js';
+import type { DevBranch, DevProject, DevStatus } from '../../src/dev/upkeep.js';
 import { signalTo } from '../../src/base/daemon/pid-file.js';
 import { eventually } from '../helpers/cluster.js';
 import type { UserCluster } from '../mishaps/user-cluster.js';
@@ -106,6 +108,9 @@ describe('aurora dev', function () {
       ['live', 'prices', 'vat'],
     );
     assert.ok(branches[0]!.bytes! > 0);
+    assert.doesNotMatch(await must('shop', 'aurora dev list'), /deleted/);
+    const { bytes } = JSON.parse(await must('shop', 'aurora dev status --json')) as DevStatus;
+    assert.ok(bytes! > branches.reduce((sum, one) => sum + one.bytes!, 0));
   });
 
   it("takes no sibling for a parent, and no other work tree's .env or database for its own", async () => {
@@ -151,10 +156,12 @@ describe('aurora dev', function () {
   it('deletes the cluster of a deleted repository, but only when that is confirmed', async () => {
     await must('.', 'rm -rf store');
     const [{ id, isGone, cluster }] = (await projects()) as [DevProject];
+    const places = branchLayouts({ root: cluster }).map(({ root }) => defaultServer(root)!.host);
     const refused = await user.run(`aurora dev destroy ${id}`);
     assert.deepEqual([isGone, refused.status, existsSync(cluster)], [true, 1, true]);
     await user.followAdvice(refused);
     assert.deepEqual([existsSync(path.dirname(cluster)), await projects()], [false, []]);
+    assert.deepEqual(places.filter(existsSync), []);
     await user.untilAllEnded();
   });
 });

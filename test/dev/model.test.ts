@@ -1,10 +1,12 @@
 /**
  * Makes random moves with real Git and `aurora dev`. Invariant: each checkout sees the rows that a simple model has for
- * it. SEED chooses the moves.
+ * it, also while an application writes to the same table. SEED chooses the moves.
  */
 import assert from 'node:assert/strict';
+import pg from 'pg';
 import { Random } from '../chaos/random.js';
 import { THOROUGH } from '../helpers/thorough.js';
+import { Application } from './application.js';
 import type { UserCluster } from '../mishaps/user-cluster.js';
 import { SEED } from '../soak/budget.js';
 import { COMMIT, developer, recentGit, sql } from './shell.js';
@@ -13,6 +15,13 @@ const MOVES = THOROUGH ? 100 : 25;
 /** Few names, so that they are used again. */
 const NAMES = ['main', 'a', 'b', 'c', 'fix/d'];
 const PLACES = ['x/tree', 'y/tree'];
+
+const ROWS = "select coalesce(string_agg(n::text, ',' order by n), '') from item";
+/** The application's rows have no number. */
+const SCHEMA = `create table item (n int);
+  create function await_application() returns void language plpgsql as '
+    declare seen bigint := (select count(*) from item);
+    begin while (select count(*) from item) < seen + 2 loop perform pg_sleep(0.01); end loop; end'`;
 
 class Database {
   /** The rows before each change that is not undone. */
@@ -39,12 +48,14 @@ class Walk {
   private readonly branches = new Map([['main', this.main]]);
   private readonly trees: Tree[] = [{ dir: 'shop', branch: 'main', own: null }];
   readonly done: string[] = [];
+  private readonly applications = new Map<Database, Application>();
   private count = 0;
 
   constructor(
     private readonly user: UserCluster,
     private readonly random: Random,
     private readonly searchPath: string,
+    private readonly hasApplications: boolean,
   ) {}
 
   /** Reflogs have whole seconds, and people are slower than this test. */
@@ -60,9 +71,48 @@ class Walk {
       : this.branches.get(tree.branch)!;
   }
 
+  /** If there are applications, that of the database commits during each command, so undo can pass over none. */
+  private async command(tree: Tree, text: string, rows?: readonly number[]): Promise<string> {
+    const database = this.databaseOf(tree);
+    if (this.hasApplications && !this.applications.has(database))
+      this.applications.set(
+        database,
+        new Application(await this.run(tree.dir, 'aurora dev'), 'insert into item values (null)'),
+      );
+    await this.applications.get(database)?.untilWritten();
+    const said = await this.run(
+      tree.dir,
+      sql(this.hasApplications ? `select await_application(); ${text}` : text),
+    );
+    if (rows || this.hasApplications) database.change(rows ?? database.rows);
+    return said;
+  }
+
   private async look(tree: Tree): Promise<void> {
-    const seen = await this.run(tree.dir, sql("select string_agg(n::text, ',' order by n) from item"));
-    assert.equal(seen, this.databaseOf(tree).rows.join());
+    assert.equal(await this.command(tree, ROWS), this.databaseOf(tree).rows.join());
+  }
+
+  async write(tree = this.trees[0]!): Promise<void> {
+    const rows = [...this.databaseOf(tree).rows, ++this.count];
+    await this.command(tree, `insert into item values (${this.count})`, rows);
+  }
+
+  /** It looks without a command, which the next undo would take back. */
+  async undo(tree = this.trees[0]!): Promise<void> {
+    const database = this.databaseOf(tree);
+    const url = (await this.run(tree.dir, 'aurora dev undo && aurora dev')).split('\n').at(-1)!;
+    database.rows = database.before.pop()!;
+    const client = new pg.Client(url);
+    await client.connect();
+    const { rows } = await client.query({ text: ROWS, rowMode: 'array' }).finally(() => client.end());
+    assert.deepEqual(rows, [[database.rows.join()]]);
+  }
+
+  /** Stops the applications whose databases the model no longer has, or all of them. */
+  async stopApplications(isEnd = false): Promise<void> {
+    const used = isEnd ? [] : [...this.branches.values(), ...this.trees.map(({ own }) => own)];
+    for (const [database, application] of this.applications)
+      if (!used.includes(database)) await application.stop();
   }
 
   private async enter(tree: Tree, branch: string | null, line: string): Promise<void> {
@@ -99,10 +149,7 @@ class Walk {
       await this.run(tree.dir, line);
       change();
     };
-    const write = (): Promise<void> =>
-      then(sql(`insert into item values (${++this.count})`), () =>
-        database.change([...database.rows, this.count]),
-      );
+    const write = (): Promise<void> => this.write(tree);
     return {
       write,
       writeAgain: write,
@@ -168,9 +215,7 @@ class Walk {
           then(`aurora dev rollback ${checkpoint}`, () =>
             database.change(database.checkpoints.get(checkpoint)!),
           )),
-      undo:
-        database.before.length > 0 &&
-        (() => then('aurora dev undo', () => (database.rows = database.before.pop()!))),
+      undo: database.before.length > 0 && (() => this.undo(tree)),
       prune: () =>
         then('aurora dev prune', () => {
           for (const one of trees) if (one.branch !== null) one.own = null;
@@ -191,19 +236,27 @@ describe('aurora dev under random moves', function () {
   afterEach(() => user?.destroy());
 
   for (const [i, format] of ['files', 'reftable'].entries())
-    it(`shows each checkout the rows of the model, with references in ${format}`, async () => {
+    it(`shows each checkout the rows of the model, with references in ${format}${i === 0 ? ', beside an application' : ''}`, async () => {
       const random = new Random(2 * SEED + i);
       const searchPath = [...(format === 'reftable' ? await recentGit() : []), '$PATH'].join(':');
-      const walk = new Walk(user, random, searchPath);
+      const walk = new Walk(user, random, searchPath, i === 0);
       try {
         await walk.run('.', `GIT_DEFAULT_REF_FORMAT=${format} git init -q -b main shop`);
-        await walk.run('shop', `${COMMIT} first && ${sql('create table item (n int)')}`);
+        await walk.run('shop', `${COMMIT} first && ${sql(SCHEMA)}`);
         assert.equal(await walk.run('shop', 'ls .git | grep -c reftable || true'), String(i));
-        for (let move = 0; move < MOVES; move++)
+        for (let move = 0; move < MOVES; move++) {
           await random.pick(Object.values(walk.moves()).filter((one) => one !== false))();
+          await walk.stopApplications();
+        }
+        // Every seed has an undo that must leave the command before.
+        await walk.write();
+        await walk.write();
+        await walk.undo();
         await walk.lookEverywhere();
       } catch (cause) {
         throw new Error(`SEED=${SEED}: ${String(cause)}\n${walk.done.join('\n')}`, { cause });
+      } finally {
+        await walk.stopApplications(true);
       }
     });
 });

@@ -4,7 +4,7 @@ import { assertBranchName } from '../../src/cluster/branches/registry/names.js';
 import { withVariable } from '../../src/dev/env-text.js';
 import { branchNameOf, detachedHead } from '../../src/dev/names.js';
 import { settled, undisputed, type Claim } from '../../src/dev/owners.js';
-import { originOf } from '../../src/dev/reflog.js';
+import { lastDetaching, originOf } from '../../src/dev/reflog.js';
 import { titleOf } from '../../src/dev/steps.js';
 
 describe('the name of a development branch', () => {
@@ -55,6 +55,27 @@ describe('the origin of a Git branch', () => {
   });
 });
 
+describe('the time for which HEAD is detached', () => {
+  it('lasts over checkouts of other commits, and ends with that of a Git branch', () => {
+    const commit = 'a'.repeat(40);
+    const first = [
+      `HEAD@{2} checkout: moving from ${commit} to HEAD^`,
+      'HEAD@{1} checkout: moving from main to HEAD',
+    ];
+    const again = [
+      'HEAD@{3} checkout: moving from main to HEAD',
+      `HEAD@{3} checkout: moving from ${commit} to main`,
+    ];
+    const created = [
+      'HEAD@{3} checkout: moving from new to main',
+      `HEAD@{3} checkout: moving from ${commit} to new`,
+    ];
+    const heir = { from: commit, seconds: 3, checkedOutIn: 'HEAD' };
+    assert.equal(lastDetaching([...created, ...first], heir), lastDetaching(first));
+    assert.notEqual(lastDetaching([...created, ...again, ...first], heir), lastDetaching(first));
+  });
+});
+
 describe('the title of a command', () => {
   it('has its task, and no argument that could be a secret', () => {
     for (const [command, title] of [
@@ -76,18 +97,16 @@ describe('a file of variables', () => {
     const others =
       '# DATABASE_URL=a\nTEST_DATABASE_URL=b\nDATABASE_URL_2=c\nKEY="x\nDATABASE_URL=d\n"\nB=`\nDATABASE_URL=e\n`\n';
     for (const [before, after] of [
-      ['', 'DATABASE_URL=$&\n'],
-      ['A=1', 'A=1\nDATABASE_URL=$&\n'],
-      ['A=1\r\n', 'A=1\r\nDATABASE_URL=$&\r\n'],
-      ['export DATABASE_URL="old"\r\nB=\xff', 'export DATABASE_URL=$&\r\n# DATABASE_URL="old"\r\nB=\xff'],
-      [
-        `DATABASE_URL=\nDATABASE_URL=postgresql://postgres:${'a'.repeat(36)}@127.0.0.1:1/app\n`,
-        'DATABASE_URL=$&\nDATABASE_URL=$&\n',
-      ],
-      [others, `${others}DATABASE_URL=$&\n`],
+      ['', 'DATABASE_URL=$1\n'],
+      ['A=1', 'A=1\nDATABASE_URL=$1\n'],
+      ['A=1\r\n', 'A=1\r\nDATABASE_URL=$1\r\n'],
+      ['export DATABASE_URL="old"\r\nB=\xff', 'export DATABASE_URL=$1\r\n# DATABASE_URL="old"\r\nB=\xff'],
+      ['DATABASE_URL=\nDATABASE_URL=ours\n', 'DATABASE_URL=$1\nDATABASE_URL=$1\n'],
+      [others, `${others}DATABASE_URL=$1\n`],
     ] as const) {
-      assert.equal(withVariable(before, 'DATABASE_URL', '$&'), after);
-      assert.equal(withVariable(after, 'DATABASE_URL', '$&'), after);
+      const written = new Set(['DATABASE_URL=ours']);
+      assert.equal(withVariable(before, 'DATABASE_URL', '$1', written), after);
+      assert.equal(withVariable(after, 'DATABASE_URL', '$1', written), after);
     }
   });
 
@@ -96,8 +115,19 @@ describe('a file of variables', () => {
       'postgres://u:pw@db.example.org/x?sslmode=require&schema=shop',
       'postgresql://127.0.0.1/app?sslmode=disable',
     ];
-    const after = withVariable(`URL='${remote}'\n`, 'URL', local);
+    const after = withVariable(`URL='${remote}'\n`, 'URL', local, new Set());
     assert.equal(after, `URL="${local}&schema=shop"\n# URL='${remote}'\n`);
-    assert.equal(withVariable(after, 'URL', local), after);
+    assert.equal(withVariable(after, 'URL', local, new Set()), after);
+  });
+
+  it('keeps each value that it has not written, however much that looks like its own', () => {
+    const written = new Set<string>();
+    const local = `postgresql://postgres:${'a'.repeat(36)}@127.0.0.1:1/app`;
+    let text = withVariable('', 'V', 'first', written);
+    for (const value of [local, 'two words', 'x # why', '"two\nlines"', 'first and more']) {
+      text = withVariable(text.replace(/^V=.*/, `V=${value}`), 'V', 'first', written);
+      assert.ok(text.startsWith(`V=first\n# V=${value.replace('\n', '\n# ')}\n`), text);
+    }
+    assert.equal(withVariable(text, 'V', 'second', written), text.replace('first', 'second'));
   });
 });

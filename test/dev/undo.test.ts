@@ -2,13 +2,15 @@
 import assert from 'node:assert/strict';
 import { readFileSync, writeFileSync } from 'node:fs';
 import path from 'node:path';
-import pg from 'pg';
 import { BranchRegistry } from '../../src/cluster/branches/registry/registry.js';
 import type { DevDatabase } from '../../src/dev/database.js';
+import { whileLocked } from '../../src/dev/project.js';
+import { changesText } from '../../src/dev/summary.js';
 import type { DevState } from '../../src/dev/undo.js';
 import type { DevStatus } from '../../src/dev/upkeep.js';
 import { eventually } from '../helpers/cluster.js';
 import type { UserCluster } from '../mishaps/user-cluster.js';
+import { Application } from './application.js';
 import { COMMIT, developer, sql } from './shell.js';
 
 const COUNT = sql('select count(*) from item');
@@ -100,27 +102,100 @@ describe('the earlier states of aurora dev', function () {
     assert.equal(await last('aurora dev undo', 'aurora dev undo', sql('show autovacuum_naptime')), '1min');
   });
 
-  it('passes over a command during which only a running application has written', async () => {
+  it('passes over no command beside a running application, and says what it takes back', async () => {
     await must('git switch -qc busy main', sql('create table beat (at timestamptz)'));
-    const client = new pg.Client(await must('aurora dev'));
-    client.on('error', () => undefined); // the undo ends its session
-    await client.connect();
-    const beat = async (): Promise<void> => void (await client.query('insert into beat values (now())'));
-    let beats = 0;
-    const beating = assert.rejects(async () => {
-      for (; ; beats++) await beat().then(() => client.query('select pg_sleep(0.05)'));
+    const application = new Application(await must('aurora dev'), 'update item set id = id where id = 1');
+    try {
+      await application.untilWritten();
+      await must(sql('update item set id = -id where id between 2 and 3; insert into beat values (now())'));
+      await application.untilWritten();
+    } finally {
+      await application.stop();
+    }
+    const planned = await must('aurora dev undo --dry-run');
+    assert.match(planned, /while it ran: item: \d+ updated; beat: 1 inserted\n.*since: item: \d+ updated$/);
+    assert.equal(await must(sql('select min(id) from item')), '-3');
+    const counts = (said: string): string[] => said.match(/(ran|since): .*/g)!;
+    assert.deepEqual(counts(await must('aurora dev undo')), counts(planned));
+    assert.equal(await must(sql('select min(id), (select count(*) from beat) from item')), '1|0');
+  });
+
+  it('counts the committed rows of each table', async () => {
+    await must('git switch -qc counts main');
+    const long = "(select string_agg(md5(g::text), '') from generate_series(1, 900) g)";
+    const cases = [
+      [
+        'create table t (n int primary key, s text); insert into t select generate_series(1, 1200)',
+        'schema; t: created, 1,200 inserted',
+      ],
+      [`update t set s = ${long} where n <= 10`, 't: 10 updated'],
+      [
+        'begin; savepoint a; delete from t; rollback to a; savepoint b; delete from t where n > 1190; commit',
+        't: 10 deleted',
+      ],
+      ['insert into t values (1), (2000) on conflict (n) do update set s = null', 't: 1 inserted, 1 updated'],
+      ["copy t (n) from program 'seq 3001 3500'", 't: 500 inserted'],
+      ['begin; delete from t; rollback', 'nothing'],
+      ['truncate t; insert into t values (1)', 't: truncated, 1 inserted'],
+      ['alter table t alter n type bigint', 'schema; t: truncated or rewritten'],
+      [
+        'create schema s; alter table t set schema s; update s.t set n = 2',
+        'schema; s.t: renamed from t, 1 updated',
+      ],
+      ['alter table s.t enable row level security', 'schema'],
+      ['drop table s.t; create sequence q', 'schema; s.t: dropped'],
+      ["select setval('q', 7)", 'sequences'],
+      [
+        'create table p (n int) partition by list (n); create table p1 partition of p default; insert into p values (1)',
+        'schema; p1: created, 1 inserted',
+      ],
+      ['create role reporter', 'roles'],
+      ['create unlogged table job (n int)', 'schema; job: created'],
+      ['insert into job values (1); analyze job', 'perhaps unlogged tables'],
+    ] as const;
+    const load = "create table big as select repeat('x', 1000) from generate_series(1, 40000)";
+    await must(...cases.map(([text]) => sql(text)), sql(load));
+    const texts = (await history()).map(({ changes }) => changesText(changes!));
+    assert.match(texts.pop()!, /^schema; big: created, at least [23]\d,\d{3} inserted; perhaps more$/);
+    assert.deepEqual(
+      texts,
+      cases.map(([, text]) => text),
+    );
+  });
+
+  it('keeps the rows of unlogged tables, or refuses before it changes anything', async () => {
+    const jobs = sql("select string_agg(id || ':' || owner, ' ' order by id) from job");
+    const tables =
+      'create table owner (id int primary key); create unlogged table job (id serial, owner int references owner)';
+    await must(
+      'git switch -qc jobs main',
+      sql(`${tables}; insert into owner values (1); insert into job (owner) values (1)`),
+    );
+    await must('aurora dev checkpoint one', sql('insert into job (owner) values (1)'));
+    await must(
+      sql('alter table job rename owner to boss; alter table job rename to task'),
+      'aurora dev undo',
+    );
+    assert.equal(await last(sql('insert into job (owner) values (1)'), jobs), '1:1 2:1 3:1');
+    assert.equal(await must(jobs.replace(' -- ', ' --temporary -- ')), '1:1 2:1 3:1');
+    assert.equal(await must(jobs.replace(' -- ', ' --temporary --state one -- ')), '1:1');
+    assert.equal(await must('git switch -qc more-jobs', jobs, 'git switch -q jobs'), '1:1 2:1 3:1');
+    assert.equal(await last('aurora dev reset --empty', 'aurora dev undo', jobs), '1:1 2:1 3:1');
+    assert.equal(await last('aurora dev rollback one', jobs), '1:1');
+    await must(sql('insert into owner values (2); insert into job (owner) values (2)'));
+    assert.match(await failure('aurora dev undo'), /rows of public.job.*foreign key.*add --empty-unlogged/s);
+    assert.equal(await must(jobs), '1:1 2:2');
+    assert.match(
+      await must('aurora dev undo --empty-unlogged 2>&1'),
+      /lacks the unlogged rows of app.public.job/,
+    );
+    assert.equal(await must(sql('select count(*) from owner'), jobs), '1');
+  });
+
+  it('runs a command while another work tree holds the lock of the project', async () => {
+    await whileLocked(path.dirname(cluster), async () => {
+      assert.equal(await last('cd ../other', 'aurora dev history', COUNT), '7');
     });
-    const among = async (line: string): Promise<void> => {
-      await must(line);
-      const seen = beats;
-      await eventually('the application writes', async () => beats > seen + 10);
-    };
-    await eventually('the application writes', async () => beats > 10);
-    await among(sql('delete from item'));
-    await among(sql('select pg_sleep(0.3)'));
-    assert.match(await must('aurora dev undo 2>&1'), /passed over 1 later command/);
-    await beating;
-    assert.equal(await must(COUNT), '100');
   });
 
   it('keeps a checkpoint beyond the history window, and gets no more ancestors by going back', async () => {
@@ -160,9 +235,25 @@ describe('the earlier states of aurora dev', function () {
     assert.equal(await last('aurora dev reset --from other', COUNT), '7');
     assert.equal(await last('aurora dev undo', sql('table cache')), '1');
     assert.equal(await last('aurora dev reset', COUNT), '20');
-    assert.equal(await last('aurora dev reset --empty', sql("select to_regclass('item') is null")), 't');
+    const migration = sql('create role reader; create table item (); grant select on item to reader');
+    const elsewhere =
+      "aurora dev -- psql -qd postgres -c 'create table left_over ()' -c 'create database extra'";
+    await must(
+      'aurora dev reset --empty',
+      migration,
+      elsewhere,
+      'aurora dev reset --empty',
+      migration,
+      elsewhere,
+    );
+    await must(...Array<string>(5).fill('aurora dev undo'));
     assert.equal(
-      await last('aurora dev undo', 'git branch -qD prices auto busy', 'aurora dev prune', COUNT),
+      await last(
+        'aurora dev undo',
+        'git branch -qD prices auto busy counts jobs more-jobs',
+        'aurora dev prune',
+        COUNT,
+      ),
       '20',
     );
     await must('git switch -q main', 'git branch -qD taxes', 'aurora dev prune');
@@ -187,9 +278,19 @@ describe('the earlier states of aurora dev', function () {
       ],
     );
     assert.match(
-      await failure('aurora dev --temporary -- aurora dev reset --empty'),
-      /temporary database has no earlier/,
+      await failure('aurora dev --temporary -- aurora dev undo'),
+      /temporary database has no earlier.*\n.*adding --empty or --state/,
     );
+    const isEmpty = sql("select to_regclass('item') is null");
+    writeFileSync(path.join(user.home, 'emptying'), `aurora dev reset --empty && ${isEmpty}`);
+    assert.equal(await last('aurora dev --temporary -- sh ../emptying'), 't');
+    assert.equal(await must(`aurora dev --temporary --empty --keep-failed -- ${isEmpty}`), 't');
+    const said = await failure(
+      `aurora dev --temporary --keep-failed -- sh -c "psql -c 'delete from item where id > 4'; false"`,
+    );
+    const connect = /kept until .*\n.*with: (aurora psql .*)/.exec(said)![1];
+    assert.equal(await must(COUNT, `${connect} -Atc 'select count(*) from item'`), '100\n4');
+    assert.match(await must('aurora dev prune'), /-kept" deleted$/);
     await failure(`aurora dev --temporary -- sh -c 'kill -9 $PPID'`);
     assert.equal((await databases()).length, 3);
     assert.equal(await must(COUNT), '100');
@@ -235,6 +336,28 @@ describe('the earlier states of aurora dev', function () {
       BranchRegistry.use(cluster, (registry) => registry.get('git/other').allowedDestinations),
       ['db.example.org:5432'],
     );
+    const SHADOW_URL = 'postgres://${PGUSER}:${PGPASSWORD}@${PGHOST}:${PGPORT}/shadow';
+    const settings = { work_mem: '7MB', max_connections: 77 };
+    choose({ settings, databases: ['shadow'], variables: { SHADOW_URL } });
+    const show = `aurora dev -- sh -c 'psql -Atc "select current_database()" -c "show work_mem" -c "show max_connections" $SHADOW_URL'`;
+    assert.equal(await must('cd ../other', show), 'shadow\n7MB\n77');
+    assert.equal(
+      BranchRegistry.use(cluster, (registry) => registry.get('git/other').allowedDestinations),
+      undefined,
+    );
+    assert.equal(
+      await must('cd ../other', show.replace(' -- ', ' --temporary --empty -- ')),
+      'shadow\n7MB\n77',
+    );
+    assert.match(await must('cd ../other', 'aurora dev undo', show), /shadow\n7MB\n77/);
+    for (const wrong of [{ work_men: '1MB' }, { shared_preload_libraries: 'no_such' }]) {
+      choose({ settings: wrong });
+      assert.match(await failure('cd ../other && aurora dev -- true'), /Correct "settings"/);
+    }
+    choose({ variables: { A: '${PGHOTS}' } });
+    assert.match(await failure('cd ../other && aurora dev -- true'), /"variables" must be/);
+    choose({});
+    assert.equal(await must('cd ../other', sql('show work_mem'), sql('show max_connections')), '4MB\n100');
     choose({ extensions: ['no_such'] });
     assert.match(await failure('cd ../other && aurora dev'), /lacks extension "no_such"/);
     choose({ extension: [] });
