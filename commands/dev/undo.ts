@@ -2,7 +2,7 @@ import { Flags } from '@oclif/core';
 import { DevCommand, EMPTY_UNLOGGED } from '../../src/cli/dev-command.js';
 import { say } from '../../src/cli/run-dev.js';
 import { findCheckout } from '../../src/dev/git.js';
-import { changesText, isAny } from '../../src/dev/summary.js';
+import { changesText, isAny, UNLOGGED, withoutUnlogged } from '../../src/dev/summary.js';
 import { undo, withStates } from '../../src/dev/undo.js';
 import { printable } from '../../src/base/printable.js';
 import { shortAge } from '../../src/terminal/units.js';
@@ -32,7 +32,8 @@ export default class DevUndo extends DevCommand {
     const [is, taken] = previous === null ? ['would be', 'to take back'] : ['is', 'taken back'];
     const lines = [
       `the data ${is} as it was before "${step.title}", which began ${shortAge(Date.now() - step.beganMs)} ago`,
-      `${taken}, from while it ran: ${changesText(changes)}`,
+      `${taken}, from while it ran: ${changesText(withoutUnlogged(changes))}`,
+      changes.others.includes(UNLOGGED) && 'It may have changed unlogged tables, which cannot be taken back.',
       isAny(laterChanges) && `${taken}, from other programs since: ${changesText(laterChanges)}`,
       previous !== null && `To take this back, run: aurora dev rollback ${previous}`,
     ];

@@ -4,13 +4,13 @@ import path from 'node:path';
 import pg from 'pg';
 import { withSettingsClient } from '../cluster/branches/settings.js';
 import { inSession } from '../cluster/computes/own-session.js';
-import { changeSettings, type SettingChange } from '../cluster/computes/settings.js';
+import { changeSettings, getSettings, type SettingChange } from '../cluster/computes/settings.js';
 import { sql } from '../cluster/computes/wire-sql.js';
 import { checkRestart } from '../cluster/daemons/restart-check.js';
 import { defaultServer } from '../cluster/default-server.js';
 import { ClusterManager } from '../cluster/manager/manager.js';
 import { jsonOrNull } from '../base/absent-files.js';
-import { isDbError, reworded } from '../base/errors.js';
+import { DbError, isDbError, reworded } from '../base/errors.js';
 import { replaceFileNow } from '../base/replace-file.js';
 import { CHOICES_FILE, type Choices } from './choices.js';
 import {
@@ -56,19 +56,25 @@ export async function applyChoices(
     withSettingsClient(defaultServer(directory)!, (client) =>
       changeSettings(client, [{ name: RECORD, value: JSON.stringify(record) }, ...more]),
     );
+  // A start would silently do without a stored setting that makes it fail.
+  const tried = changes.flatMap(({ name, value }) => (value === null ? [] : [[name, value] as const]));
+  await checkRestart(directory, { settings: Object.fromEntries(tried) }).catch(withFileHint);
   const unsure = { ...before, ...Object.fromEntries(changes.map(({ name }) => [name, null])) };
   const { restart } = await set(unsure, ...changes).catch(withFileHint);
   if (restart.length > 0) {
-    const tried = changes.flatMap(({ name, value }) => (value === null ? [] : [[name, value] as const]));
-    await checkRestart(directory, { settings: Object.fromEntries(tried) }).catch(async (err: unknown) => {
-      // The server must be able to start again.
-      await set(unsure, ...restart.map((name) => ({ name, value: null })));
-      withFileHint(err);
-    });
     say(`note: restarting the database for ${restart.join(', ')}`);
     const { computes } = new ClusterManager(directory, { handleSignals: true });
     await computes.stop('primary', { warn: say });
     await computes.start('primary', { warn: say });
+    const now = await withSettingsClient(defaultServer(directory)!, (client) => getSettings(client, restart));
+    const refused = now.find(({ name, source }) => name in settings && source !== 'configuration file');
+    if (refused)
+      withFileHint(
+        new DbError(
+          'USAGE_SETTING',
+          `PostgreSQL runs with ${refused.name} = ${refused.value}, and not with the chosen value`,
+        ),
+      );
   }
   await set(settings);
 }

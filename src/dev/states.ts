@@ -9,7 +9,7 @@ import { databaseNameOf, type Found } from './database.js';
 import { isHelper } from './names.js';
 import { clusterOf, prefixOf, type Project } from './project.js';
 import { readSteps, stepsDirectory, type Step } from './steps.js';
-import { isAny, NO_CHANGES, REPLACED, sumOf, UNLOGGED, type Changes } from './summary.js';
+import { isAny, NO_CHANGES, REPLACED, sumOf, UNLOGGED, withoutUnlogged, type Changes } from './summary.js';
 
 const UNKNOWN: Changes = { ...NO_CHANGES, isComplete: false };
 
@@ -118,8 +118,7 @@ export class States {
       const sinceMs = volumeId === step.volumeId && all.length === 0 ? this.endOf(step) : copiedMs;
       all.push((sinceMs ?? 0) < untilMs ? await this.between(volumeId, sinceMs, untilMs) : NO_CHANGES);
     }
-    const { others, ...sum } = sumOf(all);
-    return { ...sum, others: others.filter((one) => one !== UNLOGGED) };
+    return withoutUnlogged(sumOf(all));
   }
 
   /**

@@ -48,6 +48,11 @@ const NO_ROWS: Rows = { inserted: 0, updated: 0, deleted: 0 };
 export const isAny = ({ tables, others, isComplete }: Changes): boolean =>
   tables.length + others.length > 0 || !isComplete;
 
+export const withoutUnlogged = (changes: Changes): Changes => ({
+  ...changes,
+  others: changes.others.filter((one) => one !== UNLOGGED),
+});
+
 interface Snapshot {
   readonly catalogs: CatalogSource;
   readonly state: OfMajorVersion;

@@ -12,7 +12,7 @@ import { onlyWarnings } from '../cluster/operation/operation.js';
 import { Cluster } from '../cluster/records/cluster.js';
 import { restoreInPlace } from '../cluster/restore/in-place.js';
 import { restoreBranch } from '../cluster/restore/of-branch.js';
-import { DbError, isDbError, reworded } from '../base/errors.js';
+import { DbError, errorMessage, isDbError, reworded } from '../base/errors.js';
 import { applyChoices, applyOnce } from './apply.js';
 import { readChoices, type Choices } from './choices.js';
 import {
@@ -116,7 +116,7 @@ export async function listStates(work: Work, limit: number): Promise<DevState[]>
     hasChanged: null,
     changes: null,
   }));
-  await flushWal(work.ready);
+  await flushWal(work);
   for (const step of states.steps.slice(-limit)) {
     const changes = await states.changesOf(step);
     if (changes !== null)
@@ -132,17 +132,19 @@ export async function listStates(work: Work, limit: number): Promise<DevState[]>
 }
 
 /** An asynchronous commit reaches the storage node a moment after its command has ended. */
-async function flushWal({ project, entry, directory }: Ready): Promise<void> {
+async function flushWal({ ready: { project, entry, directory }, say }: Work): Promise<void> {
   if ((await managerOf(project).branches.server(entry.name))?.asleepSince) return;
   const flush =
     "select pg_logical_emit_message(false, 'aurora dev', '', true) where pg_current_wal_insert_lsn() > pg_current_wal_flush_lsn()";
-  await inSession(defaultServer(directory)!, null, (wire) => sql(wire, flush));
+  await inSession(defaultServer(directory)!, null, (wire) => sql(wire, flush)).catch((err: unknown) =>
+    say(`warning: the commits of the last second may not be listed: ${errorMessage(err)}`),
+  );
 }
 
 /** Throws DEV_UNKNOWN, and as replace(). */
 export async function undo(work: Work, { isDryRun = false, dropsUnlogged = false }): Promise<Undone> {
   const { ready, states } = work;
-  await flushWal(ready);
+  await flushWal(work);
   const last = await states.lastChange();
   const { step, changes } = last;
   if (isDryRun) return { step, changes, laterChanges: await states.changesAfter(last), previous: null };

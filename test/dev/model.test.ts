@@ -244,7 +244,7 @@ describe('aurora dev under random moves', function () {
         await walk.run('.', `GIT_DEFAULT_REF_FORMAT=${format} git init -q -b main shop`);
         await walk.run('shop', `${COMMIT} first && ${sql(SCHEMA)}`);
         assert.equal(await walk.run('shop', 'ls .git | grep -c reftable || true'), String(i));
-        for (let move = 0; move < MOVES; move++) {
+        for (let move = 0; move < (i === 0 && !THOROUGH ? 15 : MOVES); move++) {
           await random.pick(Object.values(walk.moves()).filter((one) => one !== false))();
           await walk.stopApplications();
         }

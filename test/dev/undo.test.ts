@@ -4,7 +4,7 @@ import { readFileSync, writeFileSync } from 'node:fs';
 import path from 'node:path';
 import { BranchRegistry } from '../../src/cluster/branches/registry/registry.js';
 import type { DevDatabase } from '../../src/dev/database.js';
-import { whileLocked } from '../../src/dev/project.js';
+import { openSqlite } from '../../src/base/sqlite.js';
 import { changesText } from '../../src/dev/summary.js';
 import type { DevState } from '../../src/dev/undo.js';
 import type { DevStatus } from '../../src/dev/upkeep.js';
@@ -193,9 +193,16 @@ describe('the earlier states of aurora dev', function () {
   });
 
   it('runs a command while another work tree holds the lock of the project', async () => {
-    await whileLocked(path.dirname(cluster), async () => {
-      assert.equal(await last('cd ../other', 'aurora dev history', COUNT), '7');
+    const project = path.dirname(cluster);
+    const lock = openSqlite(path.join(project, `../run/${path.basename(project)}.lock`), {
+      fileMustExist: true,
     });
+    try {
+      lock.exec('begin exclusive');
+      assert.equal(await last('cd ../other', 'aurora dev history', COUNT), '7');
+    } finally {
+      lock.close();
+    }
   });
 
   it('keeps a checkpoint beyond the history window, and gets no more ancestors by going back', async () => {
@@ -289,7 +296,7 @@ describe('the earlier states of aurora dev', function () {
       `aurora dev --temporary --keep-failed -- sh -c "psql -c 'delete from item where id > 4'; false"`,
     );
     const connect = /kept until .*\n.*with: (aurora psql .*)/.exec(said)![1];
-    assert.equal(await must(COUNT, `${connect} -Atc 'select count(*) from item'`), '100\n4');
+    assert.equal(await must(COUNT, `AURORA_HOME= ${connect} -Atc 'select count(*) from item'`), '100\n4');
     assert.match(await must('aurora dev prune'), /-kept" deleted$/);
     await failure(`aurora dev --temporary -- sh -c 'kill -9 $PPID'`);
     assert.equal((await databases()).length, 3);
@@ -350,7 +357,11 @@ describe('the earlier states of aurora dev', function () {
       'shadow\n7MB\n77',
     );
     assert.match(await must('cd ../other', 'aurora dev undo', show), /shadow\n7MB\n77/);
-    for (const wrong of [{ work_men: '1MB' }, { shared_preload_libraries: 'no_such' }]) {
+    for (const wrong of [
+      { work_men: '1MB' },
+      { shared_preload_libraries: 'no_such' },
+      { shared_buffers: '8000GB' },
+    ]) {
       choose({ settings: wrong });
       assert.match(await failure('cd ../other && aurora dev -- true'), /Correct "settings"/);
     }
