@@ -4,7 +4,7 @@ import path from 'node:path';
 import pg from 'pg';
 import { withSettingsClient } from '../cluster/branches/settings.js';
 import { inSession } from '../cluster/computes/own-session.js';
-import { changeSettings, getSettings, type SettingChange } from '../cluster/computes/settings.js';
+import { changeSettings, type SettingChange } from '../cluster/computes/settings.js';
 import { sql } from '../cluster/computes/wire-sql.js';
 import { checkRestart } from '../cluster/daemons/restart-check.js';
 import { defaultServer } from '../cluster/default-server.js';
@@ -66,15 +66,15 @@ export async function applyChoices(
     const { computes } = new ClusterManager(directory, { handleSignals: true });
     await computes.stop('primary', { warn: say });
     await computes.start('primary', { warn: say });
-    const now = await withSettingsClient(defaultServer(directory)!, (client) => getSettings(client, restart));
-    const refused = now.find(({ name, source }) => name in settings && source !== 'configuration file');
+    // If it runs out of memory, for example, a start returns to the last value that worked.
+    const query = 'select lower(name), setting from pg_file_settings order by seqno';
+    const stored = Object.fromEntries(
+      await inSession(defaultServer(directory)!, null, (wire) => sql(wire, query)),
+    );
+    const plain = (value: unknown): string => String(value).replace(/[" ]/g, '');
+    const [refused] = tried.find(([name, value]) => plain(stored[name]) !== plain(value)) ?? [];
     if (refused)
-      withFileHint(
-        new DbError(
-          'USAGE_SETTING',
-          `PostgreSQL runs with ${refused.name} = ${refused.value}, and not with the chosen value`,
-        ),
-      );
+      withFileHint(new DbError('USAGE_SETTING', `PostgreSQL could not start with this "${refused}"`));
   }
   await set(settings);
 }
