@@ -59,7 +59,7 @@ export async function runWith(
   let ending: Promise<void> | undefined;
   const end = async (hasFailed: boolean): Promise<void> => {
     letSleep();
-    noting(() => step?.end());
+    noting(() => step?.note('endedMs'));
     await cleanUp?.(hasFailed);
   };
   try {

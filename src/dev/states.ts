@@ -23,7 +23,7 @@ export interface State {
 interface Span {
   readonly volumeId: string;
   readonly sinceMs?: number | undefined;
-  readonly untilMs: number;
+  untilMs: number;
 }
 
 /** A step that can be undone. */
@@ -38,7 +38,7 @@ export class States {
   /** The oldest first, without replacements that have failed. */
   readonly steps: readonly Step[];
   private readonly volumes: readonly Branch[];
-  private readonly opened = new Map<string, VolumeHistory>();
+  private readonly opened = new Map<string, Promise<VolumeHistory>>();
 
   private constructor(
     private readonly project: Project,
@@ -58,7 +58,8 @@ export class States {
     try {
       return await work(states);
     } finally {
-      for (const history of states.opened.values()) history.close();
+      for (const one of await Promise.allSettled(states.opened.values()))
+        if (one.status === 'fulfilled') one.value.close();
     }
   }
 
@@ -82,7 +83,7 @@ export class States {
     const next = this.steps[this.steps.findIndex(({ id }) => id === step.id) + 1] ?? this.database.entry;
     if (next.volumeId !== step.volumeId && Date.parse(this.branchOf(next.volumeId)?.createdAt ?? '') < endMs)
       return REPLACED;
-    return this.between(step.volumeId, step.beganMs, endMs);
+    return this.between(step.volumeId, step.beganMs, endMs, before.lsn);
   }
 
   /** The last step during which the data has changed, and which is not undone yet. Throws DEV_UNKNOWN. */
@@ -94,8 +95,8 @@ export class States {
       if (step.replaces) spans = [{ ...spans[0], sinceMs: step.copiedMs }, ...spans.slice(1)];
       if (step.undoes !== undefined) {
         i = this.steps.findIndex(({ id }) => id === step.undoes);
-        const { volumeId, beganMs, replaces } = this.steps[i] ?? step;
-        spans = [{ volumeId, untilMs: replaces ? Infinity : beganMs }, ...spans];
+        const { volumeId, beganMs, replaces, exchangedMs = Infinity } = this.steps[i] ?? step;
+        spans = [{ volumeId, untilMs: replaces ? exchangedMs : beganMs }, ...spans];
         continue;
       }
       const changes = await this.changesOf(step, spans[0].untilMs);
@@ -148,12 +149,17 @@ export class States {
     return this.steps.find((later) => later.beganMs > beganMs)?.beganMs ?? Infinity;
   }
 
-  private async between(volumeId: string, sinceMs: number | null, untilMs: number): Promise<Changes> {
+  private async between(
+    volumeId: string,
+    sinceMs: number | null,
+    untilMs: number,
+    known?: Lsn | null,
+  ): Promise<Changes> {
     const branch = this.branchOf(volumeId);
     if (!branch) return UNKNOWN;
     const database = databaseNameOf(this.project, this.database.entry);
     return unlessGone(async () => {
-      const [start, end] = [await this.lsnAt(branch, sinceMs), await this.lsnAt(branch, untilMs)];
+      const [start, end] = [known ?? (await this.lsnAt(branch, sinceMs)), await this.lsnAt(branch, untilMs)];
       return (await this.historyOf(branch)).changes(start, end, database);
     }, UNKNOWN);
   }
@@ -169,10 +175,10 @@ export class States {
     return this.volumes.find((one) => one.volumeId === volumeId && one.state === 'ready');
   }
 
-  private async historyOf(branch: Branch): Promise<VolumeHistory> {
+  private historyOf(branch: Branch): Promise<VolumeHistory> {
     const home = clusterOf(this.project);
     const root = branch.name === MAIN ? home : branchDirectory({ root: home }, branch.volumeId);
-    const history = this.opened.get(branch.volumeId) ?? (await VolumeHistory.open(root));
+    const history = this.opened.get(branch.volumeId) ?? VolumeHistory.open(root);
     this.opened.set(branch.volumeId, history);
     return history;
   }

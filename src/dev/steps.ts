@@ -24,6 +24,8 @@ export interface Step {
   readonly replaces?: true;
   /** When it had prepared the next volume, whose later commits are those of clients. */
   readonly copiedMs?: number;
+  /** When the names of a branch were exchanged. The previous state may then get another password. */
+  readonly exchangedMs?: number;
   /** The ID of the step that it undoes. */
   readonly undoes?: string | undefined;
 }
@@ -32,11 +34,11 @@ export const stepsDirectory = ({ directory }: Project, key = ''): string =>
   path.join(directory, 'steps', key);
 const fileOf = (ms: number): string => `${new Date(ms).toISOString().slice(0, 10)}.jsonl`;
 
-/** Returns the step's ID, and the functions that note its times. */
+/** Returns the step's ID, and the function that notes its times. */
 export function beginStep(
   directory: string,
   step: Omit<Step, 'id' | 'pid' | 'beganMs' | 'endedMs'>,
-): { id: string; copied: () => void; end: () => void } {
+): { id: string; note: (time: 'copiedMs' | 'exchangedMs' | 'endedMs') => void } {
   // Commits have finer times. No process starts and commits within a millisecond, so rounding up is safe at both ends.
   const now = (): number => Date.now() + 1;
   const [id, beganMs] = [randomBytes(3).toString('hex'), now()];
@@ -45,7 +47,7 @@ export function beginStep(
     appendFileSync(path.join(directory, fileOf(beganMs)), `\n${JSON.stringify({ id, ...fields })}`);
   mkdirSync(directory, { recursive: true });
   append({ ...step, beganMs, pid: process.pid });
-  return { id, copied: () => append({ copiedMs: now() }), end: () => append({ endedMs: now() }) };
+  return { id, note: (time) => append({ [time]: now() }) };
 }
 
 /** The oldest comes first. It also deletes the files that have expired. */

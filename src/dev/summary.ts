@@ -5,12 +5,8 @@ import { majorOf, type OfMajorVersion } from '../engine/majors.js';
 
 const [PG_CLASS, PG_DATABASE, PG_NAMESPACE, FIRST_USER_OID] = [1259, 1262, 2615, 16_384];
 /** The catalogs whose changes are not called "schema". */
-const CATALOGS: Readonly<Record<number, string>> = {
-  1260: 'roles',
-  1261: 'roles',
-  2613: 'large objects',
-  2995: 'large objects',
-};
+const SHARED = [[1260, 'roles'], [1261, 'roles'], [PG_DATABASE, 'databases']] as const; // prettier-ignore
+const CATALOGS: Readonly<Record<number, string>> = { 2613: 'large objects', 2995: 'large objects' };
 export const UNLOGGED = 'perhaps unlogged tables';
 
 export interface Rows {
@@ -77,13 +73,15 @@ async function relationsIn({ catalogs, state }: Snapshot, dbOid: number): Promis
   const schemas = await rowsOf(catalogs, { ...classes, relNumber: fileOf(rows.get(PG_NAMESPACE)!) });
   const at = majorOf(state).relpersistenceAt;
   const relationOf = (oid: number, row: Buffer): Relation => {
+    // The files of some catalogs are named only in the relation map.
+    const file = fileOf(row) || (oid === PG_CLASS ? classes.relNumber : oid);
+    if (oid < FIRST_USER_OID) return { name: '', file, isTable: false, definition: '' };
     const parts = [schemas.get(row.readUInt32LE(CLASS_AT.relnamespace)) ?? [], row].flat();
     const name = parts.map((one) => quoted(nameAt(one, CLASS_AT.relname))).join('.');
     return {
       name: name.replace(/^public\./, ''),
-      // The files of some catalogs are named only in the relation map.
-      file: fileOf(row) || (oid === PG_CLASS ? classes.relNumber : oid),
-      isTable: oid >= FIRST_USER_OID && /[pu][rm]/.test(row.toString('latin1', at, at + 2)),
+      file,
+      isTable: /[pu][rm]/.test(row.toString('latin1', at, at + 2)),
       definition: [[0, CLASS_AT.relfilenode], [at, at + 14], [at + 26]]
         .map((range) => row.toString('latin1', ...(range as [number, number?])))
         .join(),
@@ -107,7 +105,10 @@ export async function named(
   const changed = [...files.keys()].map((file) => file.split('/').map(Number) as [number, number]);
   // Shared catalogs have the OID 0. pg_shdepend changes along with most schemas.
   for (const [, file] of changed.filter(([dbOid]) => dbOid === 0))
-    others.add(file === PG_DATABASE ? 'databases' : (CATALOGS[file] ?? 'schema'));
+    others.add(
+      SHARED.find(([oid]) => mappedCatalog(last.catalogs.relmaps, 0, oid).relNumber === file)?.[1] ??
+        'schema',
+    );
   for (const [dbOid, row] of databases) {
     const database = nameAt(row, CLASS_AT.relname);
     const own = changed.flatMap(([oid, file]) => (oid === dbOid ? file : []));

@@ -1,5 +1,7 @@
 /** The copy of a database that `aurora dev --temporary` gives to one command. */
 import { randomBytes } from 'node:crypto';
+import type { CreatedBranch } from '../cluster/branches/create/create.js';
+import { inheritUnlogged } from '../cluster/branches/create/inherit-unlogged.js';
 import { renameBranch, setExpiration } from '../cluster/branches/delete/delete.js';
 import { identityOf } from '../cluster/branches/registry/registry.js';
 import { defaultServer } from '../cluster/default-server.js';
@@ -10,14 +12,14 @@ import { errorMessage } from '../base/errors.js';
 import { shellWord } from '../base/shell-word.js';
 import { formatLsn } from '../engine/lsn.js';
 import { applyChoices } from './apply.js';
-import { branchesOf, describe, lastApplied, lookUp, type Ready } from './database.js';
+import { describe, lastApplied, lookUp, type Ready } from './database.js';
 import { makeEmpty } from './empty.js';
 import { helperPrefix, KEPT_SUFFIX } from './names.js';
 import { createCopy, deleteOwn } from './prepare.js';
 import { clusterOf, prefixOf } from './project.js';
 import { States } from './states.js';
 import { namedState, type Work } from './undo.js';
-import { inheritStored, tryToCarry } from './unlogged.js';
+import { TIMEOUT_MS, tryToCarry } from './unlogged.js';
 
 /**
  * An expired branch is deleted only while nobody holds its set-up lock. This process holds that for as long as it lives,
@@ -59,11 +61,9 @@ export async function temporaryCopy(
     expiresAt: new Date(Date.now() + EXPIRES_MS),
     settings: { synchronous_commit: 'off' },
     allowedDestinations: choices.allow ?? entry.allowedDestinations,
-    onDirectory: async (root: string) => {
-      if (unlock) return;
-      unlock = await lockSetUp(clusterLayout(root));
-      const { entry: branch } = branchesOf(project, name)[0]!;
-      hasOwnRows = wanted.state !== undefined && lsn === null && (await inheritStored({ root, branch }));
+    onDirectory: async (root: string) => void (unlock ??= await lockSetUp(clusterLayout(root))),
+    onCreated: async (made: CreatedBranch) => {
+      hasOwnRows = wanted.state !== undefined && lsn === null && (await inheritUnlogged(made, TIMEOUT_MS));
     },
   };
   const made = await createCopy(project, name, options, say);

@@ -1,6 +1,7 @@
 /** Undo, checkpoints, rollback and reset: each gives a database a copy of another state, and keeps the previous one. */
 import { rm } from 'node:fs/promises';
 import type { CreatedBranch } from '../cluster/branches/create/create.js';
+import { inheritUnlogged } from '../cluster/branches/create/inherit-unlogged.js';
 import { withPrivateServer } from '../cluster/branches/private-server.js';
 import { setExpiration } from '../cluster/branches/delete/delete.js';
 import { BranchRegistry, MAIN } from '../cluster/branches/registry/registry.js';
@@ -35,11 +36,12 @@ import { readClaims } from './records.js';
 import { isGone, States, type State } from './states.js';
 import { beginStep, KEPT_MS, stepsDirectory, type Step } from './steps.js';
 import { isAny, type Changes } from './summary.js';
-import { carryUnlogged, inheritStored, TIMEOUT_MS, tryToCarry } from './unlogged.js';
+import { carryUnlogged, TIMEOUT_MS, tryToCarry } from './unlogged.js';
 import { existingProject } from './upkeep.js';
 
 /** Each previous state takes up to a segment of WAL, besides its own changes. */
 const STATES_MAX = 30;
+const STEPS_AT_ONCE = 8;
 
 /** A state that `aurora dev rollback` can return to. */
 export interface DevState {
@@ -117,8 +119,12 @@ export async function listStates(work: Work, limit: number): Promise<DevState[]>
     changes: null,
   }));
   await flushWal(work);
-  for (const step of states.steps.slice(-limit)) {
-    const changes = await states.changesOf(step);
+  const steps = states.steps.slice(-limit);
+  const all: (Changes | null)[] = [];
+  for (let i = 0; i < steps.length; i += STEPS_AT_ONCE)
+    all.push(...(await Promise.all(steps.slice(i, i + STEPS_AT_ONCE).map((step) => states.changesOf(step)))));
+  for (const [i, step] of steps.entries()) {
+    const changes = all[i] ?? null;
     if (changes !== null)
       listed.push({
         name: step.id,
@@ -156,6 +162,8 @@ export async function undo(work: Work, { isDryRun = false, dropsUnlogged = false
   );
   // Programs have written until their sessions were ended.
   return States.use(ready.project, ready, async (now) => {
+    const endMs = now.steps.find(({ id }) => id === previous)?.exchangedMs ?? Infinity;
+    for (const span of last.spans) span.untilMs = Math.min(span.untilMs, endMs);
     const recount = step.endedMs === undefined ? await now.changesOf(step, last.spans[0].untilMs) : null;
     return { step, changes: recount ?? changes, laterChanges: await now.changesAfter(last), previous };
   });
@@ -182,10 +190,10 @@ export async function rollBack(work: Work, name: string, dropsUnlogged: boolean)
   await replace(work, await namedState(work, name), step, keepingUnlogged(work, dropsUnlogged));
 }
 
-/** The last state of a stopped volume has unlogged rows of its own. Any other state gets the present ones. */
+/** A state without unlogged rows of its own gets the present ones. */
 function keepingUnlogged({ ready, say }: Work, dropsUnlogged: boolean): OnCopy {
-  return async (made, { lsn }) => {
-    if (lsn === null && (await inheritStored(made))) return;
+  return async (made, hasOwnRows) => {
+    if (hasOwnRows) return;
     if (dropsUnlogged) return tryToCarry(null, made, say);
     const kept = await carryUnlogged(ready.directory, made, say).catch((err: unknown) => {
       if (!isDbError(err, 'SQL_FAILED')) throw err;
@@ -231,7 +239,10 @@ export async function reset(work: Work, from: string | undefined): Promise<strin
     work,
     { branch: source.entry, lsn: null },
     { title: `aurora dev reset${from === undefined ? '' : ` --from ${from}`}` },
-    (made) => tryToCarry(source.entry.name === project.source?.parent ? null : source.directory, made, say),
+    async (made, hasOwnRows) =>
+      hasOwnRows
+        ? undefined
+        : tryToCarry(source.entry.name === project.source?.parent ? null : source.directory, made, say),
   );
   return source.entry.name;
 }
@@ -305,7 +316,8 @@ function unknown(message: string): DbError {
   return new DbError('DEV_UNKNOWN', message, { hint: 'List its states with: aurora dev history' });
 }
 
-type OnCopy = (made: CreatedBranch, of: State) => Promise<void>;
+/** `hasOwnRows`: it is a copy of the end of a stopped volume, and has its unlogged rows. */
+type OnCopy = (made: CreatedBranch, hasOwnRows: boolean) => Promise<void>;
 
 /**
  * Gives the database a copy of `state`, and returns the name by which a rollback finds the previous one. If `onCopy`
@@ -320,15 +332,19 @@ async function replace(
   const { ready, states, choices, say } = work;
   const { project, key, entry } = ready;
   const candidates = state.branch === entry ? [state] : await states.equivalents(state);
-  const { id, copied, end } = beginStep(stepsDirectory(project, key), {
+  const { id, note } = beginStep(stepsDirectory(project, key), {
     ...step,
     volumeId: entry.volumeId,
     replaces: true,
   });
+  let hasOwnRows = false;
   const options = {
     root: clusterOf(project),
     preserveAs: helperPrefix(prefixOf(project), 'state', key) + id,
-    onCopy: (made: CreatedBranch) => onCopy(made, state).then(copied),
+    onCreated: async (made: CreatedBranch) => {
+      hasOwnRows = state.lsn === null && (await inheritUnlogged(made, TIMEOUT_MS));
+    },
+    onCopy: (made: CreatedBranch) => onCopy(made, hasOwnRows).then(() => note('copiedMs')),
     timeoutMs: TIMEOUT_MS,
     progress: onlyWarnings(say),
   };
@@ -343,13 +359,15 @@ async function replace(
             ...options,
             name: entry.name,
             source,
+            // Its last call follows the exchange.
+            onDirectory: async () => note('exchangedMs'),
             cancellation: new AbortController().signal,
           });
         break;
       } catch (err) {
         if (!isGone(err) || branch === state.branch) throw err;
       }
-    end();
+    note('endedMs');
     await applyOnce(project, lookUp(clusterOf(project), key)!, choices, say);
   };
   await whileUnusable(project, key, () => Interrupt.during('process', exchange));

@@ -3,7 +3,6 @@
  * pages could name transactions that the copy does not know.
  */
 import { readCopy } from '../cluster/branches/copy-notice.js';
-import { inheritUnlogged } from '../cluster/branches/create/inherit-unlogged.js';
 import { withPrivateServer } from '../cluster/branches/private-server.js';
 import { inSession } from '../cluster/computes/own-session.js';
 import { copyBetween, sql } from '../cluster/computes/wire-sql.js';
@@ -42,10 +41,6 @@ const RELATIONS = `
        where conrelid = c.oid and contype = 'f' and convalidated and relpersistence = 'u'
          and confrelid in (select oid from pg_class where relkind = 'p' or conparentid = 0 and not relispartition)) as "foreignKeys"
     from pg_class c where relkind in ('r', 'S') and oid >= 16384 and relpersistence <> 't') r`;
-
-/** Gives a new copy the rows that a clean stop of its source has stored. False: there are none, or it has run to get a password. */
-export const inheritStored = async (made: Parameters<typeof inheritUnlogged>[0]): Promise<boolean> =>
-  !made.branch.password && inheritUnlogged(made, TIMEOUT_MS);
 
 /** Names the unlogged tables and sequences of a new copy. */
 function unloggedIn({ root, branch }: Copy): Promise<string[]> {
@@ -131,6 +126,7 @@ async function copyRows(from: Wire, to: Wire, say: Say): Promise<string[]> {
   for (const { name, foreignKeys } of targets)
     for (const key of foreignKeys ?? [])
       await sql(to, `savepoint s; alter table ${name} add ${key}; rollback to s`).catch(failedIn(name));
-  await sql(to, 'commit');
+  // The commit must show in the WAL, even without any row, so that the copy is not taken for its source.
+  await sql(to, 'select pg_current_xact_id(); commit');
   return filled;
 }

@@ -183,7 +183,7 @@ export function diskBytes(project: Project): number | null {
   const places = [project.directory, ...(hasCluster(project) ? placesOf(clusterOf(project)) : [])];
   const outside = places.filter((one) => !one.startsWith(`${project.directory}/`));
   const { stdout } = spawnSync('du', ['-skc', ...outside], { encoding: 'utf8' });
-  const kilobytes = /(\d+)\s.*\n$/.exec(stdout ?? '');
+  const kilobytes = /(\d+)\t.*\n$/.exec(stdout ?? '');
   return kilobytes && 1024 * Number(kilobytes[1]);
 }
 

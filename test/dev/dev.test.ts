@@ -110,6 +110,8 @@ describe('aurora dev', function () {
     assert.ok(branches[0]!.bytes! > 0);
     assert.doesNotMatch(await must('shop', 'aurora dev list'), /deleted/);
     const { bytes } = JSON.parse(await must('shop', 'aurora dev status --json')) as DevStatus;
+    const used = 1024 * Number.parseInt(await must('.', 'du -sk .local/share/openaurora/dev'), 10);
+    assert.ok(bytes! > used / 2, `${bytes} of ${used}`);
     assert.ok(bytes! > branches.reduce((sum, one) => sum + one.bytes!, 0));
   });
 
@@ -146,6 +148,9 @@ describe('aurora dev', function () {
     );
     await must('copy', `aurora dev attach ${cluster} --parent git/vat && git switch -q live`);
     assert.equal(await must('copy', `${sql('drop table item')} && ${TABLES}`), 'price');
+    await must('copy', `${sql('create unlogged table job as select 7')} && aurora dev reset --empty`);
+    assert.doesNotMatch(await must('copy', 'aurora dev undo'), /other programs/);
+    assert.equal(await must('copy', sql('table job')), '7');
     assert.match(
       await must('copy', 'aurora dev destroy --force 2>&1'),
       /^aurora dev: branch "git-\w+\/live" deleted\nall/,

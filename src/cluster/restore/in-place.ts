@@ -4,7 +4,7 @@
  * undone by another one.
  */
 import { parseMoment } from '../../engine/moment.js';
-import { makeBranch, type CreatedBranch } from '../branches/create/create.js';
+import { makeBranch, type CreateBranchOptions, type CreatedBranch } from '../branches/create/create.js';
 import { deleteBranch } from '../branches/delete/delete.js';
 import type { BranchAt } from '../branches/registry/branch-directory.js';
 import { syncBranches } from '../branches/registry/hosts.js';
@@ -27,7 +27,7 @@ import { DbError } from '../../base/errors.js';
 import type { MainPeriod } from '../../engine/main-periods.js';
 import { bringBack, removeKept } from './kept-nodes.js';
 
-export interface RestoreOptions extends OperationRequest {
+export interface RestoreOptions extends OperationRequest, Pick<CreateBranchOptions, 'onCreated'> {
   /** The name of the branch that becomes main, such as a state that an earlier restore has kept; or what to copy. */
   readonly to: string | BranchAt;
   /** The name of the previous state. Default: one with the present time. */
@@ -167,9 +167,9 @@ async function branchAt(
   { root, progress }: Operation,
   from: BranchAt,
   name: string,
-  { onCopy, stop }: RestoreOptions,
+  { onCreated, onCopy, stop }: RestoreOptions,
 ): Promise<CreatedBranch> {
-  const made = await makeBranch(root, { root, name, from, stop, progress });
+  const made = await makeBranch(root, { root, name, from, stop, progress, onCreated });
   await onCopy?.(made);
   const { lsn, committedAt } = made.branch;
   const newest = committedAt === null ? '' : `; its newest commit is of ${localTime(committedAt)}`;

@@ -35,7 +35,7 @@ import { isName } from './in-place.js';
 
 const WATCH_MS = 1000;
 
-export interface RestoreBranchOptions extends OperationRequest {
+export interface RestoreBranchOptions extends OperationRequest, Pick<CreateBranchOptions, 'onCreated'> {
   readonly name: string;
   /** `^self` and `^parent` stand for the branch itself and for its parent. */
   readonly source: BranchAt;
@@ -164,7 +164,7 @@ function wishesOf(
   const initSqlDigest = options.initSql === undefined ? old.initSqlDigest : digestOf(options.initSql);
   const lasting: Lasting = { database, password, initSqlDigest, allowedDestinations };
   const expiresAt = old.expiresAt === null ? null : new Date(old.expiresAt);
-  return { root, name, from, expiresAt, lasting, progress };
+  return { root, name, from, expiresAt, lasting, progress, onCreated: options.onCreated };
 }
 
 /**

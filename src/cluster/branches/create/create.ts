@@ -54,6 +54,8 @@ export interface CreateBranchOptions {
   readonly isAwaited?: boolean;
   /** Gets the branch's directory and the name of its compute, while the storage nodes are still at work. */
   readonly onPlaced?: ((root: string, compute: string) => void) | undefined;
+  /** Gets the new branch before any server has run in it. */
+  readonly onCreated?: ((made: CreatedBranch) => Promise<void>) | undefined;
   /** Ends the wait for voters that have to copy the branch. */
   readonly stop?: AbortSignal | undefined;
   readonly progress: (line: string) => void;
@@ -91,11 +93,13 @@ export async function createBranch(options: CreateBranchOptions): Promise<Create
 }
 
 /** As createBranch, for a caller that holds the lock of changes. */
-export function makeBranch(home: string, options: CreateBranchOptions): Promise<CreatedBranch> {
+export async function makeBranch(home: string, options: CreateBranchOptions): Promise<CreatedBranch> {
   const { name, moment } = options.from;
   const root = rootOfBranch(home, name);
   const make = (parent: string): Promise<CreatedBranch> => makeFrom(home, parent, options);
-  return moment === null ? make(root) : inHistory(root, moment, make, options.progress);
+  const made = await (moment === null ? make(root) : inHistory(root, moment, make, options.progress));
+  await options.onCreated?.(made);
+  return made;
 }
 
 /** As makeBranch. `parent`: the directory of the branch whose pages it shares. */

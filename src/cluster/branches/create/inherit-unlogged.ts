@@ -14,10 +14,7 @@ import { readCopy } from '../copy-notice.js';
 import type { CreatedBranch } from './create.js';
 
 /** Gives an unused branch the unlogged relations that its parent's stop has stored; false: it has stored none. Throws CLUSTER_BUSY, and as whileWritten(). */
-export function inheritUnlogged(
-  { root, branch }: Pick<CreatedBranch, 'root' | 'branch'>,
-  timeoutMs: number,
-): Promise<boolean> {
+export function inheritUnlogged({ root, branch }: CreatedBranch, timeoutMs: number): Promise<boolean> {
   return withNodes(root, 'copy', async (nodes) => {
     const { files, state } = await readCopy(nodes, parseLsn(branch.lsn));
     const stored = storedUnlogged(files, branch.parentId, state);

@@ -46,7 +46,7 @@ const POLL_MS = 100;
 const ATTEMPTS = 3;
 
 export interface NewBranchRequest
-  extends Operation, Pick<SetUpOptions, 'name' | 'upgrade' | 'initSqlSignal'> {
+  extends Operation, Pick<SetUpOptions, 'name' | 'upgrade' | 'initSqlSignal' | 'onCreated'> {
   /** BRANCH, BRANCH@TIME or BRANCH@LSN. Default: main. */
   readonly parent?: string;
   /** Default: it does not expire. */
