@@ -1,5 +1,5 @@
 /** Deletes a whole cluster. */
-import { existsSync, promises as fs } from 'node:fs';
+import { promises as fs } from 'node:fs';
 import path from 'node:path';
 import { ignoring, isDbError } from '../base/errors.js';
 import { branchLayouts, clusterLayout } from './directory/layout.js';
@@ -11,10 +11,17 @@ export const REMOVAL = { recursive: true, force: true, maxRetries: 8 };
 
 /** Lists the directories with the sockets and computes of a cluster, which may be outside of it. Throws CLUSTER_MISSING. */
 export function placesOf(root: string): string[] {
-  const branches = branchLayouts(clusterLayout(root)).filter(({ manifest }) => existsSync(manifest));
-  return [...branches.map((branch) => branch.root), root].map((dir) =>
-    Cluster.use(dir, ({ manifest }) => path.dirname(manifest.volume.socketDir)),
-  );
+  const placeOf = (dir: string): string =>
+    Cluster.use(dir, ({ manifest }) => path.dirname(manifest.volume.socketDir));
+  const ofBranches = branchLayouts(clusterLayout(root)).flatMap((branch) => {
+    try {
+      return placeOf(branch.root);
+    } catch (err) {
+      if (!isDbError(err)) throw err;
+      return []; // it is unfinished, or has just been deleted
+    }
+  });
+  return [...ofBranches, placeOf(root)];
 }
 
 /** Stops the cluster, which may be unfinished, and removes all its files. */

@@ -71,7 +71,7 @@ export async function temporaryCopy(
   const { url, connection, isAttached } = await describe(copy, checkout);
   if (wanted.isEmpty) await makeEmpty(defaultServer(copy.directory)!, connection, isAttached);
   else if (!hasOwnRows) await tryToCarry(directory, made, say);
-  if ((wanted.isEmpty || wanted.state !== undefined) && lastApplied(project, key))
+  if ((wanted.isEmpty || wanted.state !== undefined) && (choices.databases || lastApplied(project, key)))
     await applyChoices(project, copy, choices, say);
   const keep = async (): Promise<void> => {
     const expiresAt = new Date(Date.now() + KEPT_MS);
