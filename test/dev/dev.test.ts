@@ -2,7 +2,9 @@
 import assert from 'node:assert/strict';
 import { existsSync } from 'node:fs';
 import path from 'node:path';
-import type { DevBranch, DevProject } from '../../src/dev/upkeep.js';
+import { defaultServer } from '../../src/cluster/default-server.js';
+import { branchLayouts } from '../../src/cluster/directory/layout.js';
+import type { DevBranch, DevProject, DevStatus } from '../../src/dev/upkeep.js';
 import { processOf, signalTo } from '../../src/base/daemon/signals.js';
 import { eventually } from '../helpers/cluster.js';
 import type { UserCluster } from '../mishaps/user-cluster.js';
@@ -106,6 +108,11 @@ describe('aurora dev', function () {
       ['live', 'prices', 'vat'],
     );
     assert.ok(branches[0]!.bytes! > 0);
+    assert.doesNotMatch(await must('shop', 'aurora dev list'), /deleted/);
+    const { bytes } = JSON.parse(await must('shop', 'aurora dev status --json')) as DevStatus;
+    const used = 1024 * Number.parseInt(await must('.', 'du -sk .local/share/openaurora/dev'), 10);
+    assert.ok(bytes! > used / 2, `${bytes} of ${used}`);
+    assert.ok(bytes! > branches.reduce((sum, one) => sum + one.bytes!, 0));
   });
 
   it("takes no sibling for a parent, and no other work tree's .env or database for its own", async () => {
@@ -141,6 +148,9 @@ describe('aurora dev', function () {
     );
     await must('copy', `aurora dev attach ${cluster} --parent git/vat && git switch -q live`);
     assert.equal(await must('copy', `${sql('drop table item')} && ${TABLES}`), 'price');
+    await must('copy', `${sql('create unlogged table job as select 7')} && aurora dev reset --empty`);
+    assert.doesNotMatch(await must('copy', 'aurora dev undo'), /other programs/);
+    assert.equal(await must('copy', sql('table job')), '7');
     assert.match(
       await must('copy', 'aurora dev destroy --force 2>&1'),
       /^aurora dev: branch "git-\w+\/live" deleted\nall/,
@@ -151,10 +161,12 @@ describe('aurora dev', function () {
   it('deletes the cluster of a deleted repository, but only when that is confirmed', async () => {
     await must('.', 'rm -rf store');
     const [{ id, isGone, cluster }] = (await projects()) as [DevProject];
+    const places = branchLayouts({ root: cluster }).map(({ root }) => defaultServer(root)!.host);
     const refused = await user.run(`aurora dev destroy ${id}`);
     assert.deepEqual([isGone, refused.status, existsSync(cluster)], [true, 1, true]);
     await user.followAdvice(refused);
     assert.deepEqual([existsSync(path.dirname(cluster)), await projects()], [false, []]);
+    assert.deepEqual(places.filter(existsSync), []);
     await user.untilAllEnded();
   });
 });

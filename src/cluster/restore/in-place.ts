@@ -4,8 +4,7 @@
  * undone by another one.
  */
 import { parseMoment } from '../../engine/moment.js';
-import { makeBranch, type CreatedBranch } from '../branches/create/create.js';
-import { inheritUnlogged } from '../branches/create/inherit-unlogged.js';
+import { makeBranch, type CreateBranchOptions, type CreatedBranch } from '../branches/create/create.js';
 import { deleteBranch } from '../branches/delete/delete.js';
 import type { BranchAt } from '../branches/registry/branch-directory.js';
 import { syncBranches } from '../branches/registry/hosts.js';
@@ -28,13 +27,13 @@ import { DbError } from '../../base/errors.js';
 import type { MainPeriod } from '../../engine/main-periods.js';
 import { bringBack, removeKept } from './kept-nodes.js';
 
-export interface RestoreOptions extends OperationRequest {
+export interface RestoreOptions extends OperationRequest, Pick<CreateBranchOptions, 'onCreated'> {
   /** The name of the branch that becomes main, such as a state that an earlier restore has kept; or what to copy. */
   readonly to: string | BranchAt;
   /** The name of the previous state. Default: one with the present time. */
   readonly preserveAs?: string;
-  /** If the source of the copy was stopped cleanly at that moment, main gets its unlogged rows. */
-  readonly keepsUnlogged?: boolean;
+  /** Changes the copy before any client can see it. If it fails, main stays as it was. */
+  readonly onCopy?: (made: CreatedBranch) => Promise<void>;
   /**
    * Cancels the restore, and leaves the cluster as it was. It is ignored once the server is being stopped.
    */
@@ -165,13 +164,13 @@ export async function giveUpKept(
 
 /** Makes the branch that is to become main, under a temporary name. */
 async function branchAt(
-  { root, timeoutMs, progress }: Operation,
+  { root, progress }: Operation,
   from: BranchAt,
   name: string,
-  { keepsUnlogged, stop }: RestoreOptions,
+  { onCreated, onCopy, stop }: RestoreOptions,
 ): Promise<CreatedBranch> {
-  const made = await makeBranch(root, { root, name, from, stop, progress });
-  if (keepsUnlogged) await inheritUnlogged(made, timeoutMs);
+  const made = await makeBranch(root, { root, name, from, stop, progress, onCreated });
+  await onCopy?.(made);
   const { lsn, committedAt } = made.branch;
   const newest = committedAt === null ? '' : `; its newest commit is of ${localTime(committedAt)}`;
   progress(`the cluster as of ${lsn} is a branch now${newest}`);

@@ -6,7 +6,6 @@ import { randomUUID } from 'node:crypto';
 import { DbError } from '../../base/errors.js';
 import { parseMoment } from '../../engine/moment.js';
 import { makeBranch, type CreateBranchOptions, type CreatedBranch } from '../branches/create/create.js';
-import { inheritUnlogged } from '../branches/create/inherit-unlogged.js';
 import { assertGivenUp, assertUnused } from '../branches/delete/delete.js';
 import { assertInitSql, digestOf, storedInitSql } from '../branches/init-sql/stored-script.js';
 import { homeOf, type BranchAt } from '../branches/registry/branch-directory.js';
@@ -36,7 +35,7 @@ import { isName } from './in-place.js';
 
 const WATCH_MS = 1000;
 
-export interface RestoreBranchOptions extends OperationRequest {
+export interface RestoreBranchOptions extends OperationRequest, Pick<CreateBranchOptions, 'onCreated'> {
   readonly name: string;
   /** `^self` and `^parent` stand for the branch itself and for its parent. */
   readonly source: BranchAt;
@@ -44,8 +43,8 @@ export interface RestoreBranchOptions extends OperationRequest {
   readonly preserveAs?: string | undefined;
   /** Keep it also without `preserveAs`, under a name that is chosen here. */
   readonly keeps?: boolean;
-  /** If the source was stopped cleanly at that moment, the branch gets its unlogged rows. */
-  readonly keepsUnlogged?: boolean;
+  /** Changes the copy before any client can see it, and answers for its unlogged rows. If it fails, the branch stays as it was. */
+  readonly onCopy?: (made: CreatedBranch) => Promise<void>;
   /** Init SQL that replaces the branch's, now and for later resets. */
   readonly initSql?: string | undefined;
   /** Stops its init SQL, and nothing after that. */
@@ -81,7 +80,7 @@ export async function restoreBranch(options: RestoreBranchOptions): Promise<Rest
   const home = homeOf(options.root);
   await syncBranches(home);
   return withCluster({ ...options, root: home, warn: options.progress }, async (context) => {
-    const { layout, timeoutMs } = context;
+    const { layout } = context;
     if (Journal.interrupted(home).length > 0) await whileChanging(layout, () => finishReplacements(context));
     const first = planOf(home, options);
     await options.onDirectory?.(first.oldRoot);
@@ -96,9 +95,8 @@ export async function restoreBranch(options: RestoreBranchOptions): Promise<Rest
           assertSameBranch(first, plan);
           await assertUnused(plan.oldRoot);
           const made = prepared ?? (await makeBranch(home, wishesOf(context, plan, temporary, options)));
-          const keepsUnlogged = Boolean(options.keepsUnlogged) && !prepared;
-          if (keepsUnlogged) await inheritUnlogged(made, timeoutMs);
-          return exchange(context, journal, plan, made, { ...options, keepsUnlogged });
+          await options.onCopy?.(made);
+          return exchange(context, journal, plan, made, options);
         }),
       );
     });
@@ -168,7 +166,7 @@ function wishesOf(
   const initSqlDigest = options.initSql === undefined ? old.initSqlDigest : digestOf(options.initSql);
   const lasting: Lasting = { database, password, initSqlDigest, allowedDestinations };
   const expiresAt = old.expiresAt === null ? null : new Date(old.expiresAt);
-  return { root, name, from, expiresAt, lasting, progress };
+  return { root, name, from, expiresAt, lasting, progress, onCreated: options.onCreated };
 }
 
 /**
@@ -261,7 +259,7 @@ async function exchange(
     keepsPreviousState,
     isOwnHistory,
     onDirectory: options.onDirectory,
-    lacksUnlogged: !options.keepsUnlogged,
+    lacksUnlogged: !options.onCopy,
   };
   const { entry, ran, notice } = await changeBranch(context, journal, change);
   const branch = BranchRegistry.use(home, ({ volumes }) => shownBranch(volumes, entry));
