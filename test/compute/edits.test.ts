@@ -124,6 +124,8 @@ describe('a start with edits that the volume does not have', () => {
     );
     await put(former, { [CONF]: 'ssl = on\n', [HBA]: VOLUME[HBA]! });
     await assert.rejects(takeEdits(context, next, {}), /access rules or TLS.*server\.crt/);
+    await put(former, { [CONF]: "hba_file = '/strict.conf'\n" });
+    await assert.rejects(takeEdits(context, next, {}), /line 1: "hba_file" cannot be set/);
     await put(former, { [CONF]: VOLUME[CONF]!, [HBA]: 'local all all reject\n' });
     assert.ok(await takeEdits(context, next, {}));
   });
@@ -174,6 +176,20 @@ describe('a start with edits that the volume does not have', () => {
       await put(next, { [name]: theirs });
       await assertAsked(name);
     });
+
+  it('keeps the files that edited rules name, when the volume has let them go', async () => {
+    const before = {
+      ...VOLUME,
+      [HBA]: 'include_if_exists blocked.conf\n',
+      'blocked.conf': 'local all ann reject\n',
+    };
+    await writeBaseline(former.data, { role: 'replica', known: knownContents(files(before)) });
+    await put(former, { ...before, [HBA]: `${before[HBA]}local all all peer\n` });
+    await assert.rejects(takeEdits(context, next, {}), /another version of pg_hba\.conf, blocked\.conf/);
+    for (const name of [HBA, 'blocked.conf']) await fs.rm(path.join(former.data, `${name}.volume`));
+    assert.ok(await takeEdits(context, next, {}));
+    assert.equal(await read(next.data, 'blocked.conf'), before['blocked.conf']);
+  });
 
   it('does not set access rules aside because of a conflict in another file', async () => {
     await put(former, { [HBA]: 'local all all reject\n', [CONF]: '# mine\n' });

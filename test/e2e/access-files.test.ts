@@ -173,6 +173,12 @@ local all all trust
       await run('config', 'set', `cluster_name=${name}`);
       await run('reload');
       await restart(name);
+      if (name === 'reader')
+        for (const copy of ['branch create', 'replica add'])
+          assert.match(
+            (await aurora([...copy.split(' '), 'copy'], { env })).stderr,
+            /"reader" has its own .*pg_hba\.conf/,
+          );
       assert.deepEqual([await logins(ports.reader), await logins(ports.compute1)], [expected, ofPrimary]);
     }
   });
@@ -181,6 +187,9 @@ local all all trust
     const before = await logins(ports.reader);
     const file = await fileOf(ports.compute1, 'hba_file');
     fs.writeFileSync(file, `host all user0 all reject\n${fs.readFileSync(file, 'utf8')}`);
+    const started = await value(ports.compute1, 'select pg_postmaster_start_time()::text');
+    assert.match((await aurora(['promote', 'reader'], { env })).stderr, /the volume has another version/);
+    assert.equal(await value(ports.compute1, 'select pg_postmaster_start_time()::text'), started);
     const reload = await aurora(['reload'], { env });
     assert.equal(reload.status, 1);
     assert.match(reload.stderr, /replica "reader" keeps its own rules/);
@@ -206,6 +215,21 @@ local all all trust
       await eventually('the reload', isSo);
       fs.rmSync(path.join(directory, 'guest.conf'), { force: true });
     }
+  });
+
+  it('stores good rules beside an error in the settings, and refuses another file of rules', async () => {
+    const [rules, conf] = [
+      await fileOf(ports.compute1, 'hba_file'),
+      await fileOf(ports.compute1, 'config_file'),
+    ];
+    const good = fs.readFileSync(conf, 'utf8');
+    fs.writeFileSync(rules, `host all user1 all reject\n${fs.readFileSync(rules, 'utf8')}`);
+    fs.appendFileSync(conf, "hba_file = 'strict.conf'\n");
+    assert.ok((await logins(ports.reader)).includes('user1 '));
+    assert.match((await aurora(['reload'], { env })).stderr, /"hba_file" cannot be set/);
+    await restart('reader');
+    assert.ok(!(await logins(ports.reader)).includes('user1 '));
+    fs.writeFileSync(conf, good);
   });
 
   it('names a file that is too large for the volume at a stop, and names postgresql.conf while a line is left out', async () => {

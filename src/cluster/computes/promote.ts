@@ -6,6 +6,7 @@ import type { ComputeStatus } from '../../compute/control/status.js';
 import { DbError, errorMessage, ignoring, isDbError } from '../../base/errors.js';
 import { withCluster, type Context } from '../operation/context.js';
 import type { OperationRequest } from '../operation/operation.js';
+import { assertNoConflict } from './reload.js';
 import { wakeComputes } from './sleep.js';
 import { computeNamed, withComputes, type AnyCompute, type Computes } from '../status/all-computes.js';
 
@@ -27,7 +28,7 @@ export interface PromoteOptions extends OperationRequest {
 /**
  * Makes a replica the primary. If the primary answers, this is a switchover; otherwise the replica takes
  * over. Either continues if this process exits. Throws CLUSTER_NO_COMPUTE, CLUSTER_NOT_RUNNING, USAGE_ROLE,
- * USAGE_SUCCESSOR, CLUSTER_NOT_PROMOTED, CLUSTER_TIMEOUT.
+ * USAGE_SUCCESSOR, COMPUTE_SETTINGS_CONFLICT, CLUSTER_NOT_PROMOTED, CLUSTER_TIMEOUT.
  */
 export async function promote(options: PromoteOptions): Promise<{ port: number; tookMs: number }> {
   return withCluster(options, (context) =>
@@ -71,6 +72,7 @@ async function promoteOneOf(
       });
     progress(`warning: ${loss}`);
   }
+  if (primary?.isRunning && !options.force) await assertNoConflict(computes, primary, target, progress);
   if (primary?.isRunning) options.onSwitchover?.();
   let asked = false;
   if (!options.force && primary?.isRunning) {

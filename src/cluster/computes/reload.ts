@@ -6,6 +6,8 @@ import { wakeComputes } from './sleep.js';
 import { withComputesIn, type AnyCompute, type Computes } from '../status/all-computes.js';
 
 const RELOAD_MS = 30_000;
+/** A switchover does not wait long for a primary that may have stopped working. */
+const BEFORE_SWITCHOVER_MS = 3000;
 
 /** The LSN at which the volume has the settings, as text. */
 interface Reloaded {
@@ -44,6 +46,27 @@ export async function reloadReplicas(
   if (conflict) warn(`warning: ${withHint(conflict)}`);
 }
 
+/**
+ * A replica whose own access rules conflict with the primary's would end at its promotion, after the primary has
+ * stopped. Throws COMPUTE_SETTINGS_CONFLICT.
+ */
+export async function assertNoConflict(
+  computes: Computes,
+  primary: AnyCompute,
+  replica: AnyCompute,
+  warn: Say,
+): Promise<void> {
+  const { lsn } = await reload(computes, primary, null, BEFORE_SWITCHOVER_MS).catch((err: unknown) => {
+    // The switchover itself reports any other trouble of the primary.
+    if (isDbError(err, 'COMPUTE_BAD_SETTINGS'))
+      warn(`warning: the new primary will lack edited settings, which have an error: ${err.message}`);
+    return { lsn: null };
+  });
+  await reload(computes, replica, lsn, BEFORE_SWITCHOVER_MS).catch((err: unknown) => {
+    if (isDbError(err, 'COMPUTE_SETTINGS_CONFLICT')) throw err;
+  });
+}
+
 /** Returns the error of the first replica whose own access rules conflict with the volume's. */
 async function reloadReplicasOf(
   computes: Computes,
@@ -67,7 +90,12 @@ async function reloadReplicasOf(
   return conflicts[0];
 }
 
-function reload(computes: Computes, compute: AnyCompute, from: string | null): Promise<Reloaded> {
+function reload(
+  computes: Computes,
+  compute: AnyCompute,
+  from: string | null,
+  ms = RELOAD_MS,
+): Promise<Reloaded> {
   const query = from === null ? '' : `?from=${encodeURIComponent(from)}`;
-  return computes.ask<Reloaded>(compute, 'POST', `/reload${query}`, RELOAD_MS);
+  return computes.ask<Reloaded>(compute, 'POST', `/reload${query}`, ms);
 }

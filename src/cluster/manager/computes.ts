@@ -59,6 +59,7 @@ export class Computes {
     name: string,
     options: OptionsOf<AddReplicaOptions, 'name' | 'hooks'> = {},
   ): Promise<{ port: number; pid: number | null }> {
+    await (await import('../computes/own-rules.js')).assertRulesAreShared(this.scope.root);
     return startOne({ ...begin(this.scope, options), name }, (await implementation()).addReplica);
   }
 

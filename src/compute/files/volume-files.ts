@@ -34,3 +34,5 @@ export const TYPE_VERSIONS_FILE = 'aurora.type-versions';
 export function isConf(name: string): boolean {
   return name.startsWith('postgresql.');
 }
+
+export const ACCESS_FILES: readonly string[] = ['pg_hba.conf', 'pg_ident.conf'];

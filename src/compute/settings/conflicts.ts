@@ -11,12 +11,12 @@ import { syncPath } from '../../base/sync-path.js';
 import type { FileOwner } from '../pagein/files.js';
 import { writeFiles } from '../files/file-bundle.js';
 import { confEntries, namedFiles } from '../files/named-files.js';
+import { ACCESS_FILES } from '../files/volume-files.js';
 import { isThere } from '../../base/absent-files.js';
 import type { Edit } from './edits.js';
 
 const SUFFIX = '.volume';
-const ACCESS_FILES = ['pg_hba.conf', 'pg_ident.conf'];
-const OF_TLS = /^(ssl|krb_)/;
+const OF_ACCESS = /^(ssl|krb_|hba_file|ident_file)/;
 const NO_FILE = Buffer.from('# The volume has no such file.\n');
 
 /**
@@ -32,11 +32,11 @@ export async function accessTest(
   const [ours, theirs] = named.map(({ values }) =>
     linesOf(
       [...values].map(([name, { value }]) => ({ name, value })),
-      OF_TLS,
+      OF_ACCESS,
     ),
   );
   // A directive may include a file from outside the data directory.
-  const suspects = ours === theirs ? [OF_TLS] : [OF_TLS, /^include/];
+  const suspects = ours === theirs ? [OF_ACCESS] : [OF_ACCESS, /^include/];
   const linesIn = ({ content }: Edit): string => {
     const entries = confEntries(content?.toString() ?? '');
     return suspects.map((kind) => linesOf(entries, kind)).join();

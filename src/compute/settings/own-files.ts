@@ -3,11 +3,14 @@
  * stays with that server, also after its promotion. The volume never gets it, because a rule that was meant for
  * one server would then admit clients to all of them. A further edit on the primary ends that.
  */
+import { realpath } from 'node:fs/promises';
 import path from 'node:path';
+import { unlessAbsent } from '../../base/absent-files.js';
 import { syncPath } from '../../base/sync-path.js';
-import type { NamedFile } from '../files/named-files.js';
+import { namedFiles, type NamedFile } from '../files/named-files.js';
+import { ACCESS_FILES } from '../files/volume-files.js';
 import type { SettingsOnDisk } from './check.js';
-import { digest, type Baseline, type Edit, type KnownContent } from './edits.js';
+import { digest, readBaseline, readEach, type Baseline, type Edit, type KnownContent } from './edits.js';
 
 export interface OwnFile extends Edit {
   /** The volume's version; null if it has none. */
@@ -23,6 +26,17 @@ export function ownContents(own: readonly Edit[]): KnownContent[] {
 export function isOwn(baseline: Baseline | null, { name, content }: Edit): boolean {
   if (baseline?.role === 'replica') return true;
   return baseline?.own?.some(([file, key]) => file === name && key === keyOf(content)) ?? false;
+}
+
+/** Names the own files of access rules of the primary whose data directory is at this link. */
+export async function ownRulesIn(place: string): Promise<string[]> {
+  const dataDir = await unlessAbsent(realpath(place), null, 'EACCES');
+  const baseline = dataDir === null ? null : await readBaseline(dataDir);
+  if (!baseline?.own?.length) return [];
+  const names = baseline.own.map(([name]) => name);
+  const own = (await readEach(dataDir!, names)).filter((file) => isOwn(baseline, file));
+  const ofRules = [...ACCESS_FILES, ...(await namedFiles(dataDir!, {})).ofAccess];
+  return own.map(({ name }) => name).filter((name) => ofRules.includes(name));
 }
 
 /** Those of the own files that are still as they were. */

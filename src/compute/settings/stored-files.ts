@@ -1,10 +1,10 @@
 /** Stores changed settings files in the volume, so that the next data directory has them. */
 import { existsSync, statSync } from 'node:fs';
 import path from 'node:path';
-import { DbError, errorMessage, isDbError } from '../../base/errors.js';
+import { DbError, errorMessage, ignoring, isDbError } from '../../base/errors.js';
 import { encodeFileMessage, FILE_MESSAGE_PREFIX } from '../../engine/pages/effects/files.js';
 import { HOST_CLOCK, type Cancel } from '../../base/time/clock.js';
-import { confEntries, namedFiles, type NamedFile } from '../files/named-files.js';
+import { confEntries, namedFiles, type NamedFile, type NamedFiles } from '../files/named-files.js';
 import { listed, unpackFiles } from '../files/file-bundle.js';
 import { packNamed } from '../files/named-bundles.js';
 import { readInside } from '../files/read-inside.js';
@@ -15,7 +15,7 @@ import { checkSettings, readSettings, type SettingsOnDisk } from './check.js';
 import { digest, isEmptied, knownContents, readEach, writeBaseline, type KnownContent } from './edits.js';
 import { configForVolume, namedForVolume, ownContents, stillOwn, type OwnFile } from './own-files.js';
 import type { TakenEdits } from './take-edits.js';
-import { refuseWithoutEffect, withoutEffect } from './without-effect.js';
+import { refuseOtherRules, refuseWithoutEffect, withoutEffect } from './without-effect.js';
 import { withLeftOut, type SettingsWarnings } from './trial.js';
 import { VolumeSessions, type SessionServer } from '../postgres/sessions.js';
 import { ALTERED_FILE, CONFIG_FILES, isConf, NAMED_FILES, OPEN_FILES } from '../files/volume-files.js';
@@ -64,6 +64,7 @@ export class ConfigFiles {
   /** The files that settings name, as the volume has them. */
   private named: readonly NamedFile[] = [];
   private own: readonly OwnFile[] = [];
+  private valuesAtStart: NamedFiles['values'] = new Map();
   /**
    * Settings as the volume has them. Refused ones among them are ignored, and are no reason to refuse a file
    * that still has them.
@@ -120,6 +121,7 @@ export class ConfigFiles {
       for (const { name, content } of config) await this.storeBegun(name, content);
     }
     const begun = await this.read();
+    this.valuesAtStart = begun.found.named.values;
     await this.saveBaseline();
     // The volume is from a release that had no open bundle.
     if (this.has(NAMED_FILES) && !this.has(OPEN_FILES) && !begun.isNew)
@@ -308,7 +310,8 @@ export class ConfigFiles {
 
   private async syncNow(): Promise<void> {
     const { warnings } = this.options;
-    const { found, all, changed, isNew } = await this.read();
+    const read = await this.read();
+    const { found, all, changed, isNew } = read;
     this.refuseLost(
       CONFIG_FILES.filter((name) => !found.config.some((file) => file.name === name && !isEmptied(file))),
     );
@@ -317,11 +320,36 @@ export class ConfigFiles {
       return;
     }
     const { files } = found.named;
-    if (await this.isGood(found, changed.length > 0, isNew)) warnings.set('next', null);
+    try {
+      refuseOtherRules(found.named.values, this.valuesAtStart);
+      if (await this.isGood(found, changed.length > 0, isNew)) warnings.set('next', null);
+    } catch (err) {
+      await this.storeRules(read).catch(ignoring('COMPUTE_BAD_SETTINGS', 'COMPUTE_CUSTOM_RMGR'));
+      throw err;
+    }
     if (isNew) await this.storeNamed(files);
     for (const { name, content } of changed) await this.store(name, content);
     warnings.set('unstored', null);
     this.judged = all;
+  }
+
+  /** PostgreSQL loads good access rules in spite of an error in the settings, so the next primary must have them too. */
+  private async storeRules({ found, changed, isNew }: Read): Promise<void> {
+    const { install, dataDir, settings } = this.options;
+    const rules = changed.filter(({ name }) => !isConf(name));
+    if (rules.length === 0 && !isNew) return;
+    const { ofAccess, files } = found.named;
+    const isOfRules = ({ name }: NamedFile): boolean =>
+      ofAccess.includes(name) || ofAccess.includes(path.dirname(name));
+    const named = [...this.named.filter((file) => !isOfRules(file)), ...files.filter(isOfRules)];
+    const config = found.config.map(({ name, content }) => ({
+      name,
+      content: isConf(name) ? Buffer.from(this.texts.get(name) ?? '') : content,
+    }));
+    const server = { install, dataDir, settings, beside: true };
+    await checkSettings(server, { config, named: { ...found.named, files: named } });
+    await this.storeNamed(named.sort((a, b) => (a.name < b.name ? -1 : 1)));
+    for (const { name, content } of rules) await this.store(name, content);
   }
 
   private async read(): Promise<Read> {

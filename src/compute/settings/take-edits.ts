@@ -10,6 +10,7 @@ import type { Logger } from 'pino';
 import { DbError, isDbError } from '../../base/errors.js';
 import type { RunDirs } from '../dirs.js';
 import { writeFiles } from '../files/file-bundle.js';
+import { namedFiles } from '../files/named-files.js';
 import { ALTERED_FILE, CONFIG_FILES, isConf } from '../files/volume-files.js';
 import type { PgInstall } from '../../postgres/install.js';
 import { refuseNewInFile } from '../postgres/refused-settings.js';
@@ -28,6 +29,7 @@ import {
 } from './edits.js';
 import { isOwn, syncOwnFiles, type OwnFile } from './own-files.js';
 import type { SettingsWarnings } from './trial.js';
+import { refuseOtherRules } from './without-effect.js';
 
 const SECTOR_BYTES = 512;
 
@@ -101,7 +103,24 @@ export async function newEdits(
   const [files, stored] = [edits.files.filter((_, i) => isNew[i]), all.filter((_, i) => isNew[i])];
   if (files.length === 0) return null;
   const concernsAccess = await accessTest([edits.dataDir, volumeDir], settings);
-  return { ...edits, files, stored, ofAccess: files.map((file, i) => concernsAccess(file, stored[i]!)) };
+  const ofAccess = files.map((file, i) => concernsAccess(file, stored[i]!));
+  if (ofAccess.includes(true))
+    for (const file of await noLongerNamed(edits.dataDir, volumeDir, settings))
+      if (!files.some(({ name }) => name === file.name)) {
+        files.push(file);
+        stored.push({ name: file.name, content: null });
+        ofAccess.push(true);
+      }
+  return { ...edits, files, stored, ofAccess };
+}
+
+/** The files that the edited rules name, and that the volume has let go, because its own rules do not. */
+async function noLongerNamed(dataDir: string, volumeDir: string, settings: Settings): Promise<Edit[]> {
+  const [edited, { looked }] = [await namedFiles(dataDir, settings), await namedFiles(volumeDir, settings)];
+  const isLetGo = (name: string): boolean => !looked.includes(name) && !looked.includes(path.dirname(name));
+  return edited.files.filter(
+    ({ name, content }) => content !== null && edited.ofAccess.includes(name) && isLetGo(name),
+  );
 }
 
 /** Returns the settings with the edits, or why they are refused. */
@@ -165,10 +184,12 @@ async function tryEdits(
   settings: Settings,
   { files, directories, stored, ofAccess }: NewEdits,
 ): Promise<SettingsOnDisk | string> {
+  const { values } = await namedFiles(dirs.data, settings);
   await writeFiles(dirs.data, directories, install.runAs, false);
   await putInPlace(install, dirs.data, files);
   try {
     const found = await readSettings(dirs.data, settings, dirs.root);
+    refuseOtherRules(found.named.values, values);
     for (const { name, content } of found.config) {
       const before = stored.find((file) => file.name === name);
       if (before && isConf(name)) refuseNewInFile(content.toString(), before.content?.toString() ?? '');

@@ -1,11 +1,12 @@
 /** Settings that have no effect, because the compute passes its own value on PostgreSQL's command line. */
 import { DbError } from '../../base/errors.js';
-import { confEntries, type PlacedValue } from '../files/named-files.js';
+import { confEntries, type NamedFiles, type PlacedValue } from '../files/named-files.js';
 import { FIXED_SETTINGS, refusedSetting } from '../postgres/refused-settings.js';
 import { STANDBY_VALUES } from '../postgres/settings.js';
 
 type Settings = Readonly<Record<string, string>>;
 
+const RULE_FILES = { hba_file: 'pg_hba.conf', ident_file: 'pg_ident.conf' };
 const CACHE = "the compute's disk is only a cache";
 const REASONS: Readonly<Record<string, string>> = {
   fsync: CACHE,
@@ -48,6 +49,22 @@ export function refuseWithoutEffect(altered: string, before: string, inUse: Sett
       throw new DbError('COMPUTE_BAD_SETTINGS', `"${name}" cannot be "${value}" here: ${why}`, {
         reaction: 'usage',
       });
+  }
+}
+
+/**
+ * Throws COMPUTE_BAD_SETTINGS when the settings newly name another file of access rules. It would have no effect, and a
+ * warning would leave those clients admitted that it rejects.
+ */
+export function refuseOtherRules(values: NamedFiles['values'], before: NamedFiles['values']): void {
+  for (const [name, file] of Object.entries(RULE_FILES)) {
+    const { value = file, where = '' } = values.get(name) ?? {};
+    if (value === file || value === before.get(name)?.value) continue;
+    throw new DbError(
+      'COMPUTE_BAD_SETTINGS',
+      `${where}: "${name}" cannot be set; remove that line, and put the line include "${value}" into ${file}`,
+      { reaction: 'usage' },
+    );
   }
 }
 

@@ -9,6 +9,7 @@ import { DbError, errorMessage, isDbError } from '../../../base/errors.js';
 import { formatLsn, lsn, type Lsn } from '../../../engine/lsn.js';
 import { isoOfMicros, type Moment } from '../../../engine/moment.js';
 import { votersOf } from '../../../engine/quorum/index.js';
+import { assertRulesAreShared } from '../../computes/own-rules.js';
 import { Cluster } from '../../records/cluster.js';
 import { assertUnassigned } from '../../records/cluster-ports.js';
 import { clusterLayout } from '../../directory/layout.js';
@@ -110,6 +111,7 @@ export async function makeFrom(
 ): Promise<CreatedBranch> {
   const { name, from, expiresAt, port, isAwaited, suspendAfterMs } = options;
   const volumeId = randomUUID();
+  if (from.moment === null) await assertRulesAreShared(parent);
   return withNodes(parent, 'branch create', async (nodes) => {
     const statuses = await nodes.ask((client) => client.status(ASK_TIMEOUT_MS));
     nodes.beginIngest((node) => statuses.some(({ id, value }) => id === node.id && value !== null));
