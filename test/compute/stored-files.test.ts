@@ -70,13 +70,15 @@ describe('changes to settings files', function () {
     assert.equal(warnings.text, null);
   });
 
-  it('include none that is missing or empty, nor what ALTER SYSTEM makes of one', async () => {
+  it('include none that is missing or empty, apart from an empty pg_ident.conf, nor what ALTER SYSTEM makes of one', async () => {
     const lost = { code: 'COMPUTE_BAD_SETTINGS', message: /is missing or empty/ };
     const [altered, rules] = [path.join(server.dataDir, ALTERED), path.join(server.dataDir, 'pg_hba.conf')];
     await fs.rename(altered, `${altered}.away`);
     await assert.rejects(files.sync(), lost);
     await assert.rejects(files.alter(ALTERED, Buffer.from('jit = on\n')), lost);
     await fs.rename(`${altered}.away`, altered);
+    await files.sync();
+    await fs.truncate(path.join(server.dataDir, 'pg_ident.conf'));
     await files.sync();
     await fs.truncate(rules);
     await assert.rejects(files.sync(), lost);

@@ -8,7 +8,7 @@ import path from 'node:path';
 import { DbError, errnoWords } from '../../base/errors.js';
 import { everyTick, type Cancel } from '../../base/time/clock.js';
 import { SUBDIRS, activatorSocketPath, relaySocketDir, type RunDirs } from '../dirs.js';
-import { CONFIG_FILES } from '../files/volume-files.js';
+import { ALTERED_FILE } from '../files/volume-files.js';
 import type { RunContext } from './context.js';
 
 /** The exit status with which the library ends the postmaster (preload/base/lost.c). */
@@ -28,11 +28,11 @@ export function filesLost(what: string): DbError {
 interface Watched {
   readonly file: string;
   readonly first: Stats;
-  /** A user or the server may replace it. */
+  /** The server may replace it. */
   readonly isRewritten: boolean;
 }
 
-/** Calls `onLost` when a file has been wrong at two checks in a row: an editor may remove one for a moment. */
+/** Calls `onLost` when a file has been wrong at two checks in a row: it may be replaced just now. */
 export class FileWatch {
   private readonly watched: readonly Watched[];
   private readonly directories: readonly string[];
@@ -58,8 +58,9 @@ export class FileWatch {
       ...below(dirs.data, [...SUBDIRS, 'PG_VERSION', 'global/pg_control']),
       ...below(dirs.maps, ['databases', 'read-lsn', 'sweeps']),
     ];
+    // The other settings files are the user's, and may be empty or missing for as long as an edit takes.
     const rewritten = [
-      ...below(dirs.data, [...CONFIG_FILES, 'postmaster.pid']),
+      ...below(dirs.data, [ALTERED_FILE, 'postmaster.pid']),
       path.join(dirs.maps, 'written'),
     ];
     // Not every kind of run has all of them.

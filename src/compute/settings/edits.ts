@@ -58,11 +58,10 @@ export function isInBaseline(baseline: Baseline | null, { name, content }: Edit)
   return content === null ? digests.length === 0 : digests.includes(digest(content));
 }
 
-/** An empty settings file is taken for an accident, like a missing one. To clear a file, a user leaves a comment in it. */
+/** An empty settings file is taken for an accident, like a missing one; but a user may well delete the last user name map. */
 export function isEmptied({ name, content }: Edit): boolean {
-  return (
-    Buffer.isBuffer(content) && content.length === 0 && (CONFIG_FILES as readonly string[]).includes(name)
-  );
+  const mustHaveText = name !== 'pg_ident.conf' && (CONFIG_FILES as readonly string[]).includes(name);
+  return mustHaveText && Buffer.isBuffer(content) && content.length === 0;
 }
 
 function hadContent(baseline: Baseline | null, name: string): boolean {

@@ -200,7 +200,7 @@ export class ConfigFiles {
     await this.noting;
   }
 
-  /** `names`: files that are missing or empty. The run is about to end for that (run/file-watch.ts). */
+  /** `names`: files that are missing or empty. */
   private refuseLost(names: readonly string[]): void {
     const lost = names.find(
       (name) => (this.stored.get(name) ?? digest('')) !== digest('') && !this.isKnown(name, Buffer.alloc(0)),
@@ -208,7 +208,7 @@ export class ConfigFiles {
     if (lost === undefined) return;
     throw new DbError('COMPUTE_BAD_SETTINGS', `"${lost}" is missing or empty`, {
       reaction: 'usage',
-      hint: "The compute starts again with the volume's file. To clear a file, leave a comment in it.",
+      hint: "Put it back, or restart the compute to get the volume's. To clear a file, leave a comment in it.",
     });
   }
 
