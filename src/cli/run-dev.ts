@@ -59,7 +59,7 @@ export async function runWith(
   let ending: Promise<void> | undefined;
   const end = async (hasFailed: boolean): Promise<void> => {
     letSleep();
-    noting(() => step?.note('endedMs'));
+    noting(() => step?.note(hasFailed ? 'failedMs' : 'endedMs'));
     await cleanUp?.(hasFailed);
   };
   try {

@@ -143,10 +143,10 @@ export class States {
       : [state];
   }
 
-  /** A command without an end either still runs, or was killed before the next one began. */
-  private endOf({ pid, beganMs, endedMs }: Step): number {
-    if (endedMs !== undefined || isAlive(pid)) return endedMs ?? Infinity;
-    return this.steps.find((later) => later.beganMs > beganMs)?.beganMs ?? Infinity;
+  /** A command without an end either still runs, or has failed or was killed before the next one began. */
+  private endOf({ pid, beganMs, endedMs, failedMs }: Step): number {
+    if (endedMs !== undefined || (failedMs === undefined && isAlive(pid))) return endedMs ?? Infinity;
+    return this.steps.find((later) => later.beganMs > (failedMs ?? beganMs))?.beganMs ?? Infinity;
   }
 
   private async between(

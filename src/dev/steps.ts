@@ -18,8 +18,10 @@ export interface Step {
   readonly beganMs: number;
   /** The process of its `aurora dev`. */
   readonly pid: number;
-  /** Absent while it runs, and if it was killed. */
+  /** Absent while it runs, and if it has failed or was killed. */
   readonly endedMs?: number;
+  /** When it failed. A client that was killed may leave a statement running, so the step lasts until the next one. */
+  readonly failedMs?: number;
   /** It gives the database another volume, so the state before it is the last one of `volumeId`. */
   readonly replaces?: true;
   /** When it had prepared the next volume, whose later commits are those of clients. */
@@ -38,7 +40,7 @@ const fileOf = (ms: number): string => `${new Date(ms).toISOString().slice(0, 10
 export function beginStep(
   directory: string,
   step: Omit<Step, 'id' | 'pid' | 'beganMs' | 'endedMs'>,
-): { id: string; note: (time: 'copiedMs' | 'exchangedMs' | 'endedMs') => void } {
+): { id: string; note: (time: 'copiedMs' | 'exchangedMs' | 'endedMs' | 'failedMs') => void } {
   // Commits have finer times. No process starts and commits within a millisecond, so rounding up is safe at both ends.
   const now = (): number => Date.now() + 1;
   const [id, beganMs] = [randomBytes(3).toString('hex'), now()];

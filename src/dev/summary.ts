@@ -25,7 +25,7 @@ export interface Tally {
 export interface TableChange extends Readonly<Rows> {
   /** It lacks the schema "public", and the database of the URL. */
   readonly name: string;
-  /** Such as "created", "dropped", "truncated" or "renamed from NAME". After a rewrite no rows are counted. */
+  /** Such as "created", "dropped", "truncated" or "renamed from NAME". After a rewrite, inserted rows are not counted. */
   readonly events: readonly string[];
 }
 
@@ -60,6 +60,7 @@ interface Relation {
   readonly name: string;
   readonly file: number;
   readonly isTable: boolean;
+  readonly isUnlogged?: boolean;
   /** Its row of pg_class, without what TRUNCATE and VACUUM change. */
   readonly definition: string;
 }
@@ -82,6 +83,7 @@ async function relationsIn({ catalogs, state }: Snapshot, dbOid: number): Promis
       name: name.replace(/^public\./, ''),
       file,
       isTable: /[pu][rm]/.test(row.toString('latin1', at, at + 2)),
+      isUnlogged: row.toString('latin1', at, at + 1) === 'u',
       definition: [[0, CLASS_AT.relfilenode], [at, at + 14], [at + 26]]
         .map((range) => row.toString('latin1', ...(range as [number, number?])))
         .join(),
@@ -129,14 +131,21 @@ export async function named(
       const hasNewFile = now !== undefined && now.file !== (old?.file ?? oid);
       // A rewrite inserts the rows that the table had. Unlike TRUNCATE, it changes other catalogs than pg_class.
       const isRewritten = hasNewFile && (kinds.includes('schema') || !isComplete);
-      const rows = (now && !isRewritten && files.get(`${dbOid}/${now.file}`)) || NO_ROWS;
+      const inFile = (file?: number | false): Rows => files.get(`${dbOid}/${file}`) ?? NO_ROWS;
+      const [earlier, later] = [inFile(hasNewFile && (old?.file ?? oid)), inFile(now?.file)];
+      const rows = {
+        inserted: earlier.inserted + (isRewritten ? 0 : later.inserted),
+        updated: earlier.updated + later.updated,
+        deleted: earlier.deleted + later.deleted,
+      };
+      if (old && hasNewFile && now.isUnlogged) kinds.push(UNLOGGED);
       const events = [
         !now && 'dropped',
         !old && 'created',
         old && now && old.name !== now.name && `renamed from ${old.name}`,
         hasNewFile && (isRewritten ? 'truncated or rewritten' : 'truncated'),
       ].filter((event) => typeof event === 'string');
-      if (events.length > 0 || rows !== NO_ROWS)
+      if (events.length > 0 || later !== NO_ROWS)
         tables.push({ name: prefix + (now ?? old)!.name, events, ...rows });
     }
     // Such as a restarted sequence, or a table that was created and dropped again.

@@ -100,14 +100,21 @@ async function copyRows(from: Wire, to: Wire, say: Say): Promise<string[]> {
       : err;
   };
   for (const { oid, name, isSequence, columns } of targets) {
-    // A table or a column may have been renamed since.
+    // A table or a column may have been renamed since, and another may have taken its name.
     const alike = sources.filter((one) => one.isSequence === isSequence);
-    const source =
-      alike.find((one) => one.name === name) ??
-      alike.find((one) => one.oid === oid && !all.some((other) => other.name === one.name));
+    const [sameName, sameOid] = [
+      alike.find((one) => one.name === name),
+      alike.find((one) => one.oid === oid),
+    ];
+    const isRenamed = sameOid && (sameName || !all.some((other) => other.name === sameOid.name));
+    const source = isRenamed ? sameOid : sameName;
+    if (sameName && source !== sameName)
+      say(`note: unlogged relation ${name} has the contents of ${source!.name}`);
     const pairs = (columns ?? []).flatMap((column) => {
       const match = (key: 'name' | 'place') => source?.columns?.find((one) => one[key] === column[key]);
-      const found = match('name') ?? match('place');
+      const found = match('place') ?? match('name');
+      if (found && found.name !== column.name && match('name'))
+        say(`note: column ${column.name} of unlogged table ${name} has the values of column ${found.name}`);
       if (source && !found)
         say(`warning: column ${column.name} of unlogged table ${name} has lost its values`);
       return found ? [[found.name, column.name] as const] : [];

@@ -139,6 +139,10 @@ describe('the earlier states of aurora dev', function () {
       ['truncate t; insert into t values (1)', 't: truncated, 1 inserted'],
       ['alter table t alter n type bigint', 'schema; t: truncated or rewritten'],
       [
+        'update t set n = 2; alter table t alter n type int; delete from t',
+        'schema; t: truncated or rewritten, 1 updated, 1 deleted',
+      ],
+      [
         'create schema s; alter table t set schema s; update s.t set n = 2',
         'schema; s.t: renamed from t, 1 updated',
       ],
@@ -163,6 +167,13 @@ describe('the earlier states of aurora dev', function () {
     );
   });
 
+  it('counts a commit that follows the failure of its command', async () => {
+    const url = await must('aurora dev');
+    await failure('aurora dev -- false');
+    await must(`psql -X '${url}' -c 'delete from p'`);
+    assert.match(await must('aurora dev undo --dry-run'), /before "false".*while it ran: p1: 1 deleted/s);
+  });
+
   it('keeps the rows of unlogged tables, or refuses before it changes anything', async () => {
     const jobs = sql("select string_agg(id || ':' || owner, ' ' order by id) from job");
     const tables =
@@ -173,7 +184,9 @@ describe('the earlier states of aurora dev', function () {
     );
     await must('aurora dev checkpoint one', sql('insert into job (owner) values (1)'));
     await must(
-      sql('alter table job rename owner to boss; alter table job rename to task'),
+      sql(
+        'alter table job rename owner to boss; alter table job add owner int; alter table job rename to task; create unlogged table job ()',
+      ),
       'aurora dev undo',
     );
     assert.equal(await last(sql('insert into job (owner) values (1)'), jobs), '1:1 2:1 3:1');
