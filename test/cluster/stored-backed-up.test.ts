@@ -1,4 +1,4 @@
-/** Clusters of 0.12.12 and 0.13.0 open in this release, as do their backups: stored/backed-up/make.sh. */
+/** Clusters of 0.12.12, 0.13.0 and 0.14.0 open in this release, as do their backups: stored/backed-up/make.sh. */
 import assert from 'node:assert/strict';
 import { readdirSync, readFileSync, rmSync, symlinkSync } from 'node:fs';
 import path from 'node:path';
@@ -11,7 +11,14 @@ import { tempDirectory } from '../helpers/fixture.js';
 
 const ITEMS = ['psql', 'postgres', '-XAtc', `select string_agg(v, ' ' order by id) from item`];
 
-for (const name of ['4017c42c', 'd6599608'])
+/** `unlogged`: the rows that its unlogged table has kept. Releases before 0.14.0 emptied those at every stop. */
+const STORED = [
+  { name: '4017c42c', storedFormat: 7, unlogged: '0' },
+  { name: 'd6599608', storedFormat: 7, unlogged: '0' },
+  { name: '2430d8e2', storedFormat: 11, unlogged: '1' },
+];
+
+for (const { name, storedFormat, unlogged } of STORED)
   describe(`a cluster with backups and a WAL directory that was made by ${name}`, function () {
     this.timeout(PATIENCE_MS * 3);
     let dir: string;
@@ -60,13 +67,13 @@ for (const name of ['4017c42c', 'd6599608'])
       try {
         const format = db.prepare('select format from volume').pluck();
         await aurora(['status', '-D', root]);
-        assert.equal(format.get(), 7);
+        assert.equal(format.get(), storedFormat);
         db.exec('update volume set format = 12');
         assert.match(
           (await aurora(['start', '-D', root])).stderr,
           /has format 12, this release reads up to 11/,
         );
-        db.exec('update volume set format = 7');
+        db.exec(`update volume set format = ${storedFormat}`);
       } finally {
         db.close();
       }
@@ -79,8 +86,7 @@ for (const name of ['4017c42c', 'd6599608'])
       assert.equal(await run(root, ...ITEMS, '--branch', 'dev'), 'first archived dev');
       const [login] = /\/\/stored:[^@]+@/.exec(expected('dev.url'))!;
       assert.ok((await run(root, 'branch', 'get', 'dev')).includes(login));
-      // Those releases emptied unlogged tables at every stop.
-      assert.equal(await run(root, 'psql', 'postgres', '-XAtc', 'select count(*) from scratch'), '0');
+      assert.equal(await run(root, 'psql', 'postgres', '-XAtc', 'select count(*) from scratch'), unlogged);
     });
 
     it('continues its backups with their settings', async () => {
