@@ -6,15 +6,19 @@ import { DbError } from '../base/errors.js';
 import { UNRECORDED_MAJOR, type OfMajorVersion } from '../engine/majors.js';
 import { BYTE_ORDER_MARK } from '../base/user-file.js';
 
-/** Of volume.json and of the manifests of base backups. */
-export const BACKUP_FORMAT = 1;
+/**
+ * Of volume.json and of the manifests of base backups. In format 1, up to release 0.14, all objects have gzip. Those
+ * releases would overlook objects with zstd, so volume.json must have format 2 before the first is written.
+ */
+export const BACKUP_FORMAT = 2;
+const READABLE_FORMATS = new Set([1, BACKUP_FORMAT]);
 
 /** Releases before 0.4 recorded no major version. Throws BACKUP_FORMAT. */
 export function decodeVolumeFacts<T extends OfMajorVersion & { readonly format: number }>(
   stored: T,
   volumeId: string,
 ): T {
-  if (stored.format !== BACKUP_FORMAT)
+  if (!READABLE_FORMATS.has(stored.format))
     throw otherFormat(`the backups of volume ${volumeId} have`, stored.format);
   return { ...stored, postgresMajor: stored.postgresMajor ?? UNRECORDED_MAJOR };
 }
@@ -27,12 +31,15 @@ export function decodeBaseManifest<T extends { readonly format: number; readonly
   stored: T,
   id: string,
 ): T & { readonly request: number } {
-  if (stored.format !== BACKUP_FORMAT) throw otherFormat(`base backup ${id} has`, stored.format);
+  if (!READABLE_FORMATS.has(stored.format)) throw otherFormat(`base backup ${id} has`, stored.format);
   return { request: Date.parse(stored.startedAt), ...stored };
 }
 
 function otherFormat(subject: string, format: number): DbError {
-  return new DbError('BACKUP_FORMAT', `${subject} format ${format}, this release reads ${BACKUP_FORMAT}`);
+  return new DbError(
+    'BACKUP_FORMAT',
+    `${subject} format ${format}, this release reads up to ${BACKUP_FORMAT}`,
+  );
 }
 
 interface StoredSettings {

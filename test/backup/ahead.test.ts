@@ -134,7 +134,7 @@ describe('fetching ahead', function () {
 
     it('gives all WAL before a damaged segment, and then names it', async () => {
       for (const damage of [
-        () => place.put(`volume/${segment(3)}.gz`, Buffer.from('x')),
+        () => place.put(`volume/${segment(3)}.zst`, Buffer.from('x')),
         () => store.write(segment(3), Buffer.from('short')),
       ]) {
         await damage();
@@ -216,12 +216,12 @@ describe('fetching ahead', function () {
     it('names a missing object, and reads it when it is back', async () => {
       for (const { name } of [(await readPacks(store, base))[5]!, base.index[0]!]) {
         const reader = await BaseReader.open(store, base);
-        const bytes = await place.get(`volume/${name}.gz`);
+        const bytes = await place.get(`volume/${name}.zst`);
         await store.delete(name);
         const missing = { code: 'BACKUP_NO_OBJECT', details: { object: name } };
         await assert.rejects(collect(reader.allPages(steps)), missing);
         await assert.rejects(reader.pages(steps[20]!), missing);
-        await place.put(`volume/${name}.gz`, bytes);
+        await place.put(`volume/${name}.zst`, bytes);
         assert.equal((await reader.pages(steps[20]!)).length, 128);
       }
     });

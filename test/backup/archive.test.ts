@@ -87,7 +87,7 @@ describe('the WAL archive', () => {
       const names = server.keys.filter((name) => name.startsWith(key ? 'sealed/' : 'plain/'));
       assert.equal(names.filter((name) => name.includes('/wals/')).length, 2);
       assert.ok(names.filter((name) => name.includes('/tail/')).length <= 5, names.join('\n'));
-      if (!key) assert.ok(names.includes('plain/wals/0000000100000000/000000010000000000000003.gz'));
+      if (!key) assert.ok(names.includes('plain/wals/0000000100000000/000000010000000000000003.zst'));
       else
         await assert.rejects(
           storeOf('sealed', randomBytes(32)).read('wals/0000000100000000/000000010000000000000003'),

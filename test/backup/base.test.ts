@@ -194,7 +194,7 @@ describe('base backups', function () {
         const first = await new BaseWriter(store, pages.source(), null).write();
         const [pack] = await readPacks(store, first);
         const { name } = { rows: first.rows, index: first.index[0]!, list: first.packs, pack: pack! }[kind];
-        await (harm === 'gone' ? store.delete(name) : store.objects.put(`${name}.gz`, Buffer.from('x')));
+        await (harm === 'gone' ? store.delete(name) : store.writeCompressed(name, Buffer.from('x')));
         assert.ok(shortfall(await surveyBackups(store, FORM), pages.at)?.includes(name), name);
         pages.change(1);
         const next = await new BaseWriter(store, pages.source(), first).write();

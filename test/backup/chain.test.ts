@@ -235,7 +235,7 @@ describe('the chain of backups in a destination', () => {
       [true, false],
     );
     assert.equal(decodeBaseManifest({ format: 1, ...taken }, 'present').request, fast);
-    assert.throws(() => decodeBaseManifest({ format: 2, ...taken }, 'later'), { code: 'BACKUP_FORMAT' });
+    assert.throws(() => decodeBaseManifest({ format: 3, ...taken }, 'later'), { code: 'BACKUP_FORMAT' });
     assert.equal(baseTimeMs(baseId(new Date(86_401_000), lsn(1))), 86_401_000);
   });
 

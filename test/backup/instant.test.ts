@@ -113,7 +113,7 @@ describe('an instant restore', function () {
     }
     const catalog = await openCatalog(url(), PASSPHRASE);
     const packs = await readPacks(catalog.store, (await restorable(catalog))[0]!.base);
-    packOfBig = path.join(backups, catalog.volume.volumeId, `${packs.at(-3)!.name}.gz.sealed`);
+    packOfBig = path.join(backups, catalog.volume.volumeId, `${packs.at(-3)!.name}.zst.sealed`);
   });
   afterEach(async () => {
     for (const copy of copies) await copy.destroy();

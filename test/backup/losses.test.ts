@@ -109,7 +109,7 @@ describe('when the backup destination loses objects,', function () {
     await assert.rejects(restore({ base: second }), { code: 'BACKUP_DAMAGED' });
     await flipBit(pack!);
 
-    const segment = (await files(/wals\/.*\.gz/)).at(-1)!;
+    const segment = (await files(/wals\/.*\.zst/)).at(-1)!;
     await flipBit(segment);
     let hinted = '';
     await assert.rejects(restore(), ({ code, hint }: DbError) => {
@@ -122,8 +122,8 @@ describe('when the backup destination loses objects,', function () {
 
   it('check fails after old objects are removed, and the next base backup is complete', async () => {
     assert.equal((await checkBackups(root)).backup?.problem, null);
-    const [pack] = await files(/packs\/.*\.gz/);
-    for (const file of [pack!, ...(await files(/(wals|tail)\/.*\.gz/))]) await fs.rm(file);
+    const [pack] = await files(/packs\/.*\.zst/);
+    for (const file of [pack!, ...(await files(/(wals|tail)\/.*\.zst/))]) await fs.rm(file);
     const since = Date.now();
     const { status, stdout } = await aurora(['backup', 'check', '-D', root]);
     assert.equal(status, 1);

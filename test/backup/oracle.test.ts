@@ -107,7 +107,7 @@ describe("restores, compared with PostgreSQL's recovery,", function () {
     const segments = path.join(directory, 'backups', volumeId, 'wals');
     // The account of a plain PostgreSQL may be another one.
     await promisify(execFile)('chmod', ['-R', 'a+rX', path.join(directory, 'backups')]);
-    const fetch = `f=%f; gunzip -c "${segments}/$(echo $f | cut -c1-16)/$f.gz" > "%p"`;
+    const fetch = `f=%f; zstdcat "${segments}/$(echo $f | cut -c1-16)/$f".* > "%p"`;
     for (const time of sample(times)) {
       const theirs = await startPlainPostgres({
         copyOf: plain,

@@ -2,6 +2,10 @@
 import assert from 'node:assert/strict';
 import { readdirSync, readFileSync, rmSync, symlinkSync } from 'node:fs';
 import path from 'node:path';
+import { idsAmong, readManifest, readPacks } from '../../src/archive/base/page-index.js';
+import { openCatalog } from '../../src/archive/catalog.js';
+import { BASES } from '../../src/archive/format/names.js';
+import { applyRetention } from '../../src/archive/retention.js';
 import { freePort } from '../../src/cluster/ports.js';
 import { openSqlite } from '../../src/base/sqlite.js';
 import { aurora } from '../commands/cli.js';
@@ -9,6 +13,7 @@ import { PATIENCE_MS } from '../helpers/cluster.js';
 import { unpackCluster } from '../helpers/stored-cluster.js';
 import { tempDirectory } from '../helpers/fixture.js';
 
+const DAY_MS = 86_400_000;
 const ITEMS = ['psql', 'postgres', '-XAtc', `select string_agg(v, ' ' order by id) from item`];
 
 /** `unlogged`: the rows that its unlogged table has kept. Releases before 0.14.0 emptied those at every stop. */
@@ -95,5 +100,28 @@ for (const { name, storedFormat, unlogged } of STORED)
       await run(root, 'psql', 'postgres', '-c', `insert into item values (1000, 'continued')`);
       await run(root, 'stop');
       assert.equal(await restored(), 'first archived last continued');
+      const [volumeId] = readdirSync(path.join(root, 'backups'));
+      const facts = readFileSync(path.join(root, 'backups', volumeId!, 'volume.json'), 'utf8');
+      assert.match(facts, /"format": 2,/, 'earlier releases refuse them now');
     });
+
+    if (name === STORED.at(-1)!.name)
+      it('takes a base backup that reuses packs with gzip, and keeps those when the earlier one expires', async () => {
+        await run(root, 'start');
+        await run(root, 'backup', 'start', '--wait');
+        await run(root, 'stop');
+        const { store, volume } = await openCatalog(url, null);
+        const before = idsAmong(await store.names(BASES));
+        const now = new Date(Date.now() + 2 * DAY_MS);
+        assert.equal(
+          (await applyRetention(store, volume, { retentionMs: DAY_MS, now })).bases,
+          before.length - 1,
+        );
+        const newest = await readManifest(store, before.at(-1)!);
+        const files = (await readPacks(store, newest)).map((pack) => store.has(pack.name));
+        const suffixes = (await Promise.all(files)).map((file) => path.extname(file!.name));
+        assert.deepEqual(new Set(suffixes), new Set(['.gz', '.zst']));
+        await run(root, 'backup', 'verify', '--all', url);
+        assert.equal(await restored('--instant'), 'first archived last continued');
+      });
   });

@@ -12,14 +12,14 @@
 import { setImmediate as turn } from 'node:timers/promises';
 import type { ControlState } from '../../engine/control/state.js';
 import { DbError } from '../../base/errors.js';
+import { BLCKSZ } from '../../engine/page/constants.js';
 import { lsn, readLsn, writeLsn, type Lsn } from '../../engine/lsn.js';
 import type { BaseImage } from '../../engine/pages/upkeep/base.js';
 import type { RebuildStep } from '../../engine/pages/upkeep/rebuild.js';
 import { decodeLongList, encodeLongList } from '../../net/long-list.js';
 import { bytes, list, lsn as lsnField, str, struct, u32 } from '../../net/wire.js';
-import { compress } from '../format/compression.js';
 import { BACKUP_FORMAT, decodeBaseManifest } from '../../migrations/backups.js';
-import { baseLsn, BASES, PACKS } from '../format/names.js';
+import { baseLsn, BASES, compressionOf, PACKS } from '../format/names.js';
 import type { VolumeStore, Written } from '../format/volume.js';
 import { awaitedLater, REQUESTS_AT_ONCE } from '../stores/ahead.js';
 
@@ -200,6 +200,8 @@ const pack = struct('Pack', { images: list(image) });
  * which on a storage node maps new memory for each.
  */
 const PACK_BYTES = 4_100_000;
+/** A pack begins with the length of its list. */
+const PACK_HEAD = 4;
 /** Overhead of one image in a pack. A page of zeros takes only this much. */
 const IMAGE_HEAD = 16;
 /**
@@ -222,8 +224,11 @@ export class PackWriter {
   private readonly known = new Map<string, number>();
   private readonly directory: string;
   private filling = 0;
-  private images: BaseImage[] = [];
-  private imageBytes = 0;
+  /** The pack that is being filled. Buffers are reused, because new ones of this size cause full garbage collections. */
+  private buffer: Buffer | null = null;
+  private readonly spareBuffers: Buffer[] = [];
+  private end = PACK_HEAD;
+  private pages = 0;
   /** The packs that are being compressed, and all that are not known to be stored; the oldest first. */
   private readonly compressing: Promise<unknown>[] = [];
   private readonly writing: Promise<void>[] = [];
@@ -244,12 +249,21 @@ export class PackWriter {
     return at;
   }
 
-  async add(page: BaseImage): Promise<{ pack: number; place: number }> {
-    if (this.imageBytes >= PACK_BYTES) await this.flush();
-    if (this.images.length === 0) this.filling = this.packs.push(null) - 1;
-    this.imageBytes += page.image.length + IMAGE_HEAD;
+  /** Encodes the page at once, as the struct `pack` would, which saves two copies of it. */
+  async add({ blkno, version, image: content }: BaseImage): Promise<{ pack: number; place: number }> {
+    if (this.end >= PACK_BYTES) await this.flush();
+    if (!this.buffer) {
+      this.buffer = this.spareBuffers.pop() ?? Buffer.allocUnsafeSlow(PACK_BYTES + IMAGE_HEAD + BLCKSZ);
+      this.filling = this.packs.push(null) - 1;
+    }
+    const { buffer, end } = this;
+    buffer.writeUInt32LE(blkno, end);
+    writeLsn(buffer, version, end + 4);
+    buffer.writeUInt32LE(content.length, end + 12);
+    buffer.set(content, end + IMAGE_HEAD);
+    this.end += IMAGE_HEAD + content.length;
     this.newPages += 1;
-    return { pack: this.filling, place: this.images.push(page) - 1 };
+    return { pack: this.filling, place: this.pages++ };
   }
 
   /** Writes the last pack, and waits until all are stored. */
@@ -266,17 +280,20 @@ export class PackWriter {
 
   /** Closes the pack. It is written while the next ones fill; an error shows at a later flush. */
   private async flush(): Promise<void> {
-    const { images, filling: at, compressing, writing } = this;
-    if (images.length === 0) return;
+    const { buffer, end, pages, filling: at, compressing, writing } = this;
+    if (!buffer) return;
     while (writing.length >= REQUESTS_AT_ONCE) await writing.shift();
     while (compressing.length >= (this.isBusy() ? 1 : COMPRESSED_AT_ONCE)) await compressing.shift();
-    this.images = [];
-    this.imageBytes = 0;
-    const pages = images.length;
-    const compressed = compress(pack.encode({ images }));
+    this.buffer = null;
+    this.end = PACK_HEAD;
+    this.pages = 0;
+    buffer.writeUInt32LE(end - PACK_HEAD);
+    const name = `${this.directory}/${at}`;
+    const compressed = compressionOf(name).compress(buffer.subarray(0, end));
     compressing.push(compressed);
     const stored = compressed.then(async (packed) => {
-      this.packs[at] = { ...(await this.store.writeCompressed(`${this.directory}/${at}`, packed)), pages };
+      this.spareBuffers.push(buffer);
+      this.packs[at] = { ...(await this.store.writeCompressed(name, packed)), pages };
     });
     writing.push(awaitedLater(stored));
   }

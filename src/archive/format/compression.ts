@@ -1,49 +1,64 @@
-/** The compression of objects: gzip, in other threads. */
+/** The compression of objects, in other threads. names.ts says which objects get which. */
 import { promisify } from 'node:util';
-import { constants, gunzip, gzip, type ZlibOptions } from 'node:zlib';
+import { constants, gunzip, gzip, zstdCompress, zstdDecompress } from 'node:zlib';
 
-/** The fastest gzip level: a storage node's processor time is scarce. */
-const USUAL: ZlibOptions = { level: 1 };
-/**
- * Where it finds few repeated strings, as among hashes and compressed values, gzip is slowest and saves least. So a large
- * object gets the first of these ways that the usual one does not beat by an eighth on a sample. Any gunzip reads them.
- */
-const CHEAPER: readonly ZlibOptions[] = [{ level: 0 }, { level: 1, strategy: constants.Z_RLE }];
-const SAVING_MIN = 1 / 8;
-const SAMPLED_BYTES_MIN = 1024 * 1024;
-const SLICES = 8;
-/** Two pages, so that what one repeats of the other is noticed. */
-const SLICE_BYTES = 16 * 1024;
+export interface Compression {
+  /** Follows the names of its objects. */
+  readonly suffix: string;
+  compress(bytes: Buffer): Promise<Buffer>;
+  /** Throws if the bytes are damaged. */
+  unpack(packed: Buffer): Promise<Buffer>;
+}
+
+/** The fastest of the usual levels: a storage node's processor time is scarce. */
+const LEVEL = 1;
 /** Upper bound for an unpacked object. The largest are the rows of a large database. */
 const UNPACKED_BYTES_MAX = 1024 * 1024 * 1024;
 /** After each chunk of output, the thread waits for the event loop, which may be busy. So chunks are large. */
 const CHUNK_BYTES_MAX = 5 * 1024 * 1024;
 /** A gzip file ends with the length of its content. */
 const LENGTH_BYTES = 4;
+/** A zstd frame begins with a magic number, and this byte of flags. */
+const FLAGS_AT = 4;
+const SINGLE_SEGMENT = 0x20;
 
 const chunkFor = (bytes: number): number => Math.min(bytes + constants.Z_DEFAULT_CHUNK, CHUNK_BYTES_MAX);
 
-export async function compress(bytes: Buffer): Promise<Buffer> {
-  return gzipped(bytes, bytes.length < SAMPLED_BYTES_MIN ? USUAL : await wayFor(bytes));
-}
+export const ZSTD: Compression = {
+  suffix: '.zst',
+  compress: (bytes) =>
+    promisify(zstdCompress)(bytes, {
+      // No manifest has the checksum of a WAL object.
+      params: { [constants.ZSTD_c_compressionLevel]: LEVEL, [constants.ZSTD_c_checksumFlag]: 1 },
+      pledgedSrcSize: bytes.length,
+      chunkSize: chunkFor(bytes.length),
+    }),
+  async unpack(packed) {
+    const length = contentLength(packed);
+    const options = { maxOutputLength: UNPACKED_BYTES_MAX, chunkSize: chunkFor(length ?? 0) };
+    const bytes = await promisify(zstdDecompress)(packed, options);
+    // Not every release of Node.js reports a frame that is cut off.
+    if (bytes.length !== length)
+      throw new Error('its content does not have the length that its header gives');
+    return bytes;
+  },
+};
 
-async function wayFor(bytes: Buffer): Promise<ZlibOptions> {
-  const stride = Math.floor(bytes.length / SLICES);
-  const sample = Buffer.concat(
-    Array.from({ length: SLICES }, (_, i) => bytes.subarray(i * stride, i * stride + SLICE_BYTES)),
-  );
-  const usual = await gzipped(sample, USUAL);
-  for (const way of CHEAPER)
-    if (usual.length > (1 - SAVING_MIN) * (await gzipped(sample, way)).length) return way;
-  return USUAL;
-}
+export const GZIP: Compression = {
+  suffix: '.gz',
+  compress: (bytes) => promisify(gzip)(bytes, { level: LEVEL, chunkSize: chunkFor(bytes.length) }),
+  unpack(packed) {
+    const length = packed.length < LENGTH_BYTES ? 0 : packed.readUInt32LE(packed.length - LENGTH_BYTES);
+    return promisify(gunzip)(packed, { maxOutputLength: UNPACKED_BYTES_MAX, chunkSize: chunkFor(length) });
+  },
+};
 
-function gzipped(bytes: Buffer, way: ZlibOptions): Promise<Buffer> {
-  return promisify(gzip)(bytes, { ...way, chunkSize: chunkFor(bytes.length) });
-}
-
-/** Throws the errors of zlib. */
-export function unpack(packed: Buffer): Promise<Buffer> {
-  const length = packed.length < LENGTH_BYTES ? 0 : packed.readUInt32LE(packed.length - LENGTH_BYTES);
-  return promisify(gunzip)(packed, { maxOutputLength: UNPACKED_BYTES_MAX, chunkSize: chunkFor(length) });
+/** Reads the length of a zstd frame's content from its header (RFC 8878). Null if it has none, or one beyond 4 GB. */
+function contentLength(frame: Buffer): number | null {
+  const flags = frame[FLAGS_AT] ?? 0;
+  const isSingleSegment = (flags & SINGLE_SEGMENT) !== 0;
+  const at = FLAGS_AT + (isSingleSegment ? 1 : 2);
+  const width = [isSingleSegment ? 1 : 0, 2, 4][flags >> 6];
+  if (!width || frame.length < at + width) return null;
+  return frame.readUIntLE(at, width) + (width === 2 ? 256 : 0);
 }

@@ -12,11 +12,12 @@
  *   packs/ID/N                             pages; later base backups reuse those of earlier ones
  *   pins/ID/DAYS-HOLDER                    empty: an instant restore needs that base backup (pins.ts)
  *
- * All but the first two end in `.gz`, or in `.gz.sealed` when they are encrypted.
+ * All but the first two have the suffix of their compression, `.zst` or `.gz`, and then `.sealed` if they are encrypted.
  */
 import { randomBytes } from 'node:crypto';
 import { formatLsn, lsn, parseLsn, type Lsn } from '../../engine/lsn.js';
 import { segmentFileName } from '../../engine/wal/segments.js';
+import { GZIP, ZSTD, type Compression } from './compression.js';
 
 export const VOLUME_OBJECT = 'volume.json';
 export const CLAIMS = 'timeline-';
@@ -28,6 +29,16 @@ export const FILES = 'files/';
 export const BASES = 'base/';
 export const PACKS = 'packs/';
 export const PINS = 'pins/';
+
+const BULK = /^(wals\/|tail\/|packs\/|base\/[^/]+\/(rows|index-\d+)$)/;
+
+/**
+ * The compression with which an object is written. The small ones have gzip, as all objects had in format 1. So the mark,
+ * which is overwritten, has one name, and a cluster of an earlier release sees the pins on its base backups.
+ */
+export function compressionOf(name: string): Compression {
+  return BULK.test(name) ? ZSTD : GZIP;
+}
 
 /** A range of WAL; `end` is exclusive. */
 export interface Stretch {

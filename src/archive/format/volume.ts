@@ -6,8 +6,8 @@ import type { Lsn } from '../../engine/lsn.js';
 import type { MainPeriod } from '../../engine/main-periods.js';
 import { majorOf, type OfMajorVersion } from '../../engine/majors.js';
 import { below, noObject, sha256, type ObjectStore, type StoredObject } from '../stores/object-store.js';
-import { compress, unpack } from './compression.js';
-import { VOLUME_OBJECT, type SegmentForm } from './names.js';
+import { GZIP, ZSTD, type Compression } from './compression.js';
+import { compressionOf, VOLUME_OBJECT, type SegmentForm } from './names.js';
 import { BACKUP_FORMAT, decodeVolumeFacts, formerReadings } from '../../migrations/backups.js';
 
 const NONCE_BYTES = 12;
@@ -75,10 +75,13 @@ export interface Written {
  * The objects of one volume. Names are given without their suffixes. Compression, hashing and encryption run
  * in other threads. Throws the same errors as ObjectStore, and BACKUP_DAMAGED for an object that differs from
  * what was written.
+ *
+ * An object that now gets zstd may be there with gzip, from an earlier release. If it is there with both, zstd counts.
  */
 export class VolumeStore {
   readonly objects: ObjectStore;
-  private readonly ending: string;
+  /** The objects that now get zstd, and that a listing or a read has found with gzip. */
+  private readonly gzipped = new Set<string>();
   private readonly cipherKey: Promise<webcrypto.CryptoKey> | null;
 
   constructor(
@@ -87,17 +90,16 @@ export class VolumeStore {
     readonly key: Buffer | null,
   ) {
     this.objects = below(destination, volumeId);
-    this.ending = key === null ? '.gz' : '.gz.sealed';
     this.cipherKey =
       key && webcrypto.subtle.importKey('raw', new Uint8Array(key), 'AES-GCM', false, ['encrypt', 'decrypt']);
   }
 
   /** `ifAbsent`: for objects whose bytes are the same from every node. */
   async write(name: string, bytes: Buffer, options: { ifAbsent?: boolean } = {}): Promise<Written> {
-    return this.writeCompressed(name, await compress(bytes), options);
+    return this.writeCompressed(name, await compressionOf(name).compress(bytes), options);
   }
 
-  /** Like write(), for a result of compress(). */
+  /** Like write(), for bytes that have been compressed with compressionOf(name). */
   async writeCompressed(
     name: string,
     packed: Buffer,
@@ -105,22 +107,21 @@ export class VolumeStore {
   ): Promise<Written> {
     const body = await this.seal(name, packed);
     const checksum = await sha256(body);
-    await this.objects.put(name + this.ending, body, { ...options, checksum });
+    await this.objects.put(name + this.ending(compressionOf(name)), body, { ...options, checksum });
     return { name, bytes: body.length, sha256: checksum };
   }
 
   /** `written`: the size and checksum to check against. */
   async read(name: string, written?: Written): Promise<Buffer> {
-    const body = await this.objects.get(name + this.ending).catch((err: unknown) => {
-      throw isDbError(err, 'BACKUP_NO_OBJECT') ? this.absent(name) : err;
-    });
+    const { body, compression } = await this.get(name);
+    const damaged = (why: string, cause?: unknown): DbError => this.damaged(name, why, cause, compression);
     if (written && (body.length !== written.bytes || (await sha256(body)) !== written.sha256))
-      throw this.damaged(name, 'its checksum is wrong');
-    if (body.length === 0) throw this.damaged(name, 'it is empty');
+      throw damaged('its checksum is wrong');
+    if (body.length === 0) throw damaged('it is empty');
     try {
-      return await unpack(await this.open(name, body));
+      return await compression.unpack(await this.open(name, body));
     } catch (err) {
-      throw isDbError(err) ? err : this.damaged(name, errorMessage(err), err);
+      throw damaged(errorMessage(err), err);
     }
   }
 
@@ -133,13 +134,25 @@ export class VolumeStore {
     return JSON.parse((await this.read(name)).toString('utf8')) as T;
   }
 
-  /** Lists the objects that have this volume's suffix, a page at a time. */
+  /** Lists the objects that have one of this volume's suffixes, a page at a time, and each name once. */
   async *list(prefix: string, after?: string): AsyncGenerator<StoredObject[], void> {
-    const from = after === undefined ? undefined : after + this.ending;
-    for await (const page of this.objects.list(prefix, from))
-      yield page
-        .filter(({ name }) => name.endsWith(this.ending))
-        .map((object) => ({ ...object, name: object.name.slice(0, -this.ending.length) }));
+    // With zstd, a name sorts right after the same with gzip. So the last object of a page may have to wait for the next.
+    let waiting: StoredObject[] = [];
+    for await (const page of this.objects.list(prefix, after && after + this.ending(ZSTD))) {
+      const found = new Map(waiting.map((object) => [object.name, object]));
+      for (const object of page) {
+        const compression = [GZIP, ZSTD].find((one) => object.name.endsWith(this.ending(one)));
+        if (!compression) continue;
+        const name = object.name.slice(0, -this.ending(compression).length);
+        if (!compressionsOf(name).includes(compression)) continue;
+        if (compression !== compressionOf(name)) this.gzipped.add(name);
+        found.set(name, { ...object, name });
+      }
+      const objects = [...found.values()];
+      waiting = this.gzipped.has(objects.at(-1)?.name ?? '') ? objects.splice(-1) : [];
+      yield objects;
+    }
+    if (waiting.length > 0) yield waiting;
   }
 
   async names(prefix: string, after?: string): Promise<string[]> {
@@ -159,12 +172,35 @@ export class VolumeStore {
     return sizes;
   }
 
-  delete(name: string): Promise<void> {
-    return this.objects.delete(name + this.ending);
+  /** An earlier release's object must have been listed: in a versioned bucket, deleting on suspicion leaves a marker. */
+  async delete(name: string): Promise<void> {
+    if (this.gzipped.has(name)) await this.objects.delete(name + this.ending(GZIP));
+    this.gzipped.delete(name);
+    await this.objects.delete(name + this.ending(compressionOf(name)));
   }
 
   async has(name: string): Promise<StoredObject | null> {
-    return this.objects.head(name + this.ending);
+    for (const compression of compressionsOf(name)) {
+      const found = await this.objects.head(name + this.ending(compression));
+      if (found) return found;
+    }
+    return null;
+  }
+
+  private ending({ suffix }: Compression): string {
+    return this.key === null ? suffix : `${suffix}.sealed`;
+  }
+
+  private async get(name: string): Promise<{ body: Buffer; compression: Compression }> {
+    for (const compression of compressionsOf(name))
+      try {
+        const body = await this.objects.get(name + this.ending(compression));
+        if (compression !== compressionOf(name)) this.gzipped.add(name);
+        return { body, compression };
+      } catch (err) {
+        if (!isDbError(err, 'BACKUP_NO_OBJECT')) throw err;
+      }
+    throw this.absent(name);
   }
 
   /** The name is authenticated with the bytes: no object can stand in for another. */
@@ -186,22 +222,29 @@ export class VolumeStore {
     try {
       return Buffer.from(await webcrypto.subtle.decrypt(cipher(name, nonce), await this.cipherKey, sealed));
     } catch (cause) {
-      throw this.damaged(name, 'it was changed, or sealed with another key', cause);
+      throw new Error('it was changed, or sealed with another key', { cause });
     }
   }
 
   absent(name: string): DbError {
-    return noObject(this.objects.url, name + this.ending, { object: name });
+    const endings = compressionsOf(name).map((compression) => this.ending(compression));
+    return noObject(this.objects.url, name + endings.join(' or '), { object: name });
   }
 
-  damaged(name: string, why: string, cause?: unknown): DbError {
-    return new DbError('BACKUP_DAMAGED', `${name}${this.ending} in ${this.objects.url} is damaged: ${why}`, {
+  damaged(name: string, why: string, cause?: unknown, compression?: Compression): DbError {
+    const ending = this.ending(compression ?? (this.gzipped.has(name) ? GZIP : compressionOf(name)));
+    return new DbError('BACKUP_DAMAGED', `${name}${ending} in ${this.objects.url} is damaged: ${why}`, {
       reaction: 'corrupt',
       cause,
       details: { object: name },
       hint: 'If the cluster is still running, move that object out of the backup destination and run "aurora backup start": the new base backup will not need it.',
     });
   }
+}
+
+/** The compressions that a stored object may have, the one that counts first. */
+function compressionsOf(name: string): Compression[] {
+  return [...new Set([compressionOf(name), GZIP])];
 }
 
 /**
@@ -244,7 +287,12 @@ export async function readVolumeFacts(store: ObjectStore, volumeId: string): Pro
   return decodeVolumeFacts(facts, volumeId);
 }
 
-export async function writeVolumeFacts(store: ObjectStore, facts: VolumeFacts): Promise<VolumeFacts> {
+/** Writes today's format, so that a change that began before the format was raised cannot lower it again. */
+export async function writeVolumeFacts(
+  store: ObjectStore,
+  volume: Omit<VolumeFacts, 'format'>,
+): Promise<VolumeFacts> {
+  const facts = { ...volume, format: BACKUP_FORMAT };
   await below(store, facts.volumeId).put(VOLUME_OBJECT, Buffer.from(`${JSON.stringify(facts, null, 2)}\n`));
   return facts;
 }
@@ -283,7 +331,6 @@ export async function prepareVolume(
   const encryption = key && { salt: salt.toString('hex'), check: checkOf(key) };
   return {
     facts: await writeVolumeFacts(store, {
-      format: BACKUP_FORMAT,
       ...volume,
       postgresMajor: majorOf(volume).postgresMajor,
       encryption,

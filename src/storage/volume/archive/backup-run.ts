@@ -6,7 +6,13 @@ import { FileMarkers, LogArchive, type CommittedSource } from '../../../archive/
 import { BaseWriter } from '../../../archive/base/base-writer.js';
 import { idsAmong, manifestName, type BaseManifest } from '../../../archive/base/page-index.js';
 import { BASES, baseLsn, VOLUME_OBJECT } from '../../../archive/format/names.js';
-import { ancestorsOf, VolumeStore, type Owner, type VolumeFacts } from '../../../archive/format/volume.js';
+import {
+  ancestorsOf,
+  VolumeStore,
+  writeVolumeFacts,
+  type Owner,
+  type VolumeFacts,
+} from '../../../archive/format/volume.js';
 import { withAncestors } from '../../../archive/inherited.js';
 import { assertOwnsFormerMain, claimVolume } from '../../../archive/ownership.js';
 import { applyRetention } from '../../../archive/retention.js';
@@ -25,6 +31,7 @@ import type { PageStore } from '../../../engine/pages/store.js';
 import { fileVersions } from '../../../engine/pages/upkeep/retention.js';
 import { modeOf } from '../../../engine/quorum/index.js';
 import { allGroups } from '../../../engine/placement/group-mask.js';
+import { BACKUP_FORMAT } from '../../../migrations/backups.js';
 import type { BackupStatus } from '../../../net/node-status.js';
 import type { Pace } from '../../../base/time/pace.js';
 import type { Peers } from '../members/peers.js';
@@ -106,6 +113,7 @@ export class BackupRun {
   private clearedMs = -Infinity;
   /** Whether the last round threw: volume.json may have been deleted. */
   private hasFailed = false;
+  private isFormatRaised = false;
   private markedLsn: Lsn = INVALID_LSN;
   /** A mark that waits for its WAL to be archived. */
   private mark: CompleteMark | null = null;
@@ -272,6 +280,7 @@ export class BackupRun {
 
   private async upload(nowMs: number, tailMs: number): Promise<void> {
     const { archive, files } = this.opened;
+    await this.raiseFormat();
     // A restore ignores a settings file without its mark, and only ingested files get one.
     if (files && archive.isDue(nowMs, tailMs))
       await this.parts.catchUp(this.parts.committedLsn(), CATCH_UP_MS);
@@ -279,6 +288,17 @@ export class BackupRun {
     while (!this.isStopped && (await archive.step(nowMs, tailMs)))
       this.archivedWaiters.applied(archive.archivedLsn);
     if (archive.isContinued) await this.markFiles();
+  }
+
+  /**
+   * Makes earlier releases refuse the backups, before anything is written that they would overlook. This is a part of the
+   * upload, so that a full destination is still cleared of expired backups.
+   */
+  private async raiseFormat(): Promise<void> {
+    const { place, volume } = this.opened;
+    if (volume.format === BACKUP_FORMAT || this.isFormatRaised) return;
+    await writeVolumeFacts(place, await requireVolume(place, this.parts, this.settings));
+    this.isFormatRaised = true;
   }
 
   /** Returns false while the archive lacks the mark's WAL: the former mark still proves more. */

@@ -1,18 +1,20 @@
 /**
- * Stores the packs in a directory of backups with gzip's level 0, and corrects their sizes and checksums. The fixture's own
+ * Stores the packs in a directory of backups all but uncompressed, and corrects their sizes and checksums. The fixture's own
  * compression then finds the pages that they have in common, which makes it several times smaller.
  */
 import { createHash } from 'node:crypto';
-import { readdirSync, readFileSync, writeFileSync } from 'node:fs';
+import { existsSync, readdirSync, readFileSync, writeFileSync } from 'node:fs';
 import path from 'node:path';
-import { gunzipSync, gzipSync } from 'node:zlib';
+import { constants, gunzipSync, gzipSync, zstdCompressSync, zstdDecompressSync } from 'node:zlib';
 
 const [backups] = process.argv.slice(2);
 for (const volume of readdirSync(backups)) {
-  const fileOf = (name) => path.join(backups, volume, `${name}.gz`);
-  const read = (name) => gunzipSync(readFileSync(fileOf(name)));
+  const hasZstd = (name) => existsSync(path.join(backups, volume, `${name}.zst`));
+  const fileOf = (name) => path.join(backups, volume, `${name}.${hasZstd(name) ? 'zst' : 'gz'}`);
+  const read = (name) => (hasZstd(name) ? zstdDecompressSync : gunzipSync)(readFileSync(fileOf(name)));
   const write = (name, content) => {
-    const body = gzipSync(content, { level: 0 });
+    const params = { [constants.ZSTD_c_compressionLevel]: -100_000 };
+    const body = hasZstd(name) ? zstdCompressSync(content, { params }) : gzipSync(content, { level: 0 });
     writeFileSync(fileOf(name), body);
     return { name, bytes: body.length, sha256: createHash('sha256').update(body).digest('hex') };
   };
