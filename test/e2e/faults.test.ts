@@ -24,6 +24,7 @@ import { useColdStarts } from '../helpers/cold-starts.js';
 import { printOnFailure } from '../helpers/fixture.js';
 
 const CLIENTS = 8;
+const SHARED_BUFFERS = 512;
 const SEGMENT_BYTES = 16 * 1024 * 1024;
 
 describe('e2e: under faults,', function () {
@@ -36,7 +37,13 @@ describe('e2e: under faults,', function () {
 
   before(async () => {
     cluster = await TestCluster.start({
-      settings: { max_prepared_transactions: '10', wal_retrieve_retry_interval: '100ms' },
+      settings: {
+        max_prepared_transactions: '10',
+        wal_retrieve_retry_interval: '100ms',
+        // So that readers must evict changed pages themselves.
+        shared_buffers: String(SHARED_BUFFERS),
+        bgwriter_lru_maxpages: '0',
+      },
     });
     await createBank(await cluster.client());
   });
@@ -156,6 +163,38 @@ describe('e2e: under faults,', function () {
     const result = await load.stop();
     assert.deepEqual(result.errors, []);
     await auditBank(watcher, acknowledged, unknown);
+    await cluster.startStorage('3');
+  });
+
+  it('readers continue without a write quorum, on more data than the shared buffers hold', async () => {
+    const rows = 3 * SHARED_BUFFERS;
+    const [reader, writer] = [await cluster.client(), await cluster.client()];
+    // Each row has a page. The reader uses the index, because a sequential scan would reuse a few buffers.
+    await writer.query(`create table wide (id int primary key, n int, filler char(1000)) with (fillfactor = 10);
+      insert into wide select i, 1, '' from generate_series(1, ${rows}) i`);
+    await reader.query('set enable_seqscan = off; set enable_bitmapscan = off');
+    const sum = 'select sum(n)::int from wide where id > 0';
+    await cluster.killStorage('1');
+    await cluster.killStorage('3');
+    // PostgreSQL must flush this WAL before it evicts these pages, and no quorum can have it.
+    await writer.query('begin; update wide set n = 2 where id <= 20');
+    let committed = false;
+    const pending = writer.query('commit').then(() => (committed = true));
+    await eventually('the commit waits', async () => {
+      const waiting = await reader.query(`select from pg_stat_activity where wait_event = 'SyncRep'`);
+      return waiting.rowCount === 1;
+    });
+    const { Plan } = (await reader.query(`explain (analyze, buffers, format json) ${sum}`)).rows[0][
+      'QUERY PLAN'
+    ][0];
+    assert.ok(
+      Plan['Shared Read Blocks'] > SHARED_BUFFERS && Plan['Shared Written Blocks'] > 0,
+      JSON.stringify(Plan),
+    );
+    assert.deepEqual([(await reader.query(sum)).rows, committed], [[{ sum: rows }], false]);
+    await cluster.startStorage('1');
+    await pending;
+    assert.deepEqual((await reader.query(sum)).rows, [{ sum: rows + 20 }]);
     await cluster.startStorage('3');
   });
 
