@@ -56,16 +56,17 @@ describe('the compression of objects', () => {
     }
   });
 
-  it('refuses an object that would unpack to more than 1 GB', async () => {
-    // A header that promises 2 GB, and blocks of four bytes that repeat a zero 128 k times.
-    const header = Buffer.from('28b52ffd805000000080', 'hex');
-    const frame = Buffer.concat([
-      header,
-      Buffer.alloc(4 * 16_383, '02001000', 'hex'),
-      Buffer.from('03001000', 'hex'),
-    ]);
-    await assert.rejects(ZSTD.unpack(frame), { code: 'ERR_BUFFER_TOO_LARGE' });
-  }).timeout(60_000);
+  it('refuses an object that would unpack to more than 1 GB, or to more than its header says', async () => {
+    // Each block of four bytes repeats a zero 128 k times.
+    const blocks = Buffer.from(`${'02001000'.repeat(16_383)}03001000`, 'hex');
+    const promising = (length: number): Buffer => {
+      const header = Buffer.from('28b52ffd805000000000', 'hex');
+      header.writeUInt32LE(length, 6);
+      return Buffer.concat([header, blocks]);
+    };
+    await assert.rejects(ZSTD.unpack(promising(2048 * MIB)), /length of at most 1073741824 bytes/);
+    await assert.rejects(ZSTD.unpack(promising(MIB)), /buffer/i);
+  });
 
   for (const key of [null, randomBytes(32)])
     it(`may differ among ${key ? 'encrypted' : 'plain'} objects, which are listed, read and deleted alike`, async () => {

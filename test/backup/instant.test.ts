@@ -133,7 +133,10 @@ describe('an instant restore', function () {
     const name = path.basename(packOfBig).replaceAll('.', '\\.');
     await without(backups, () => assert.rejects(copy.sql(SUM), /still in the backups.*there is no packs\//));
     await without(packOfBig, async () => {
-      await assert.rejects(copy.sql(SUM), new RegExp(`there is no packs/\\w+-\\w+/${name} in file://`));
+      await assert.rejects(
+        copy.sql(SUM),
+        new RegExp(`there is no packs/\\w+-\\w+/${name} or \\S+ in file://`),
+      );
       await fs.writeFile(packOfBig, Buffer.alloc((await fs.stat(`${packOfBig}.away`)).size));
       await assert.rejects(copy.sql(SUM), new RegExp(`/${name} in .* is damaged`));
       await copy.sql("insert into small values (7, 'written meanwhile'); delete from small where i = 7");

@@ -4,7 +4,7 @@ import { readdirSync, readFileSync, rmSync, symlinkSync } from 'node:fs';
 import path from 'node:path';
 import { idsAmong, readManifest, readPacks } from '../../src/archive/base/page-index.js';
 import { openCatalog } from '../../src/archive/catalog.js';
-import { BASES } from '../../src/archive/format/names.js';
+import { BASES, VOLUME_OBJECT } from '../../src/archive/format/names.js';
 import { applyRetention } from '../../src/archive/retention.js';
 import { freePort } from '../../src/cluster/ports.js';
 import { openSqlite } from '../../src/base/sqlite.js';
@@ -100,17 +100,17 @@ for (const { name, storedFormat, unlogged } of STORED)
       await run(root, 'psql', 'postgres', '-c', `insert into item values (1000, 'continued')`);
       await run(root, 'stop');
       assert.equal(await restored(), 'first archived last continued');
-      const [volumeId] = readdirSync(path.join(root, 'backups'));
-      const facts = readFileSync(path.join(root, 'backups', volumeId!, 'volume.json'), 'utf8');
-      assert.match(facts, /"format": 2,/, 'earlier releases refuse them now');
     });
 
     if (name === STORED.at(-1)!.name)
       it('takes a base backup that reuses packs with gzip, and keeps those when the earlier one expires', async () => {
+        // The take-over has raised the format. Without one, the node must do so.
+        const { store, volume } = await openCatalog(url, null);
+        await store.objects.put(VOLUME_OBJECT, Buffer.from(JSON.stringify({ ...volume, format: 1 })));
         await run(root, 'start');
         await run(root, 'backup', 'start', '--wait');
         await run(root, 'stop');
-        const { store, volume } = await openCatalog(url, null);
+        assert.equal((await openCatalog(url, null)).volume.format, 2, 'earlier releases refuse them now');
         const before = idsAmong(await store.names(BASES));
         const now = new Date(Date.now() + 2 * DAY_MS);
         assert.equal(

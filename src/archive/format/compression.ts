@@ -35,7 +35,9 @@ export const ZSTD: Compression = {
     }),
   async unpack(packed) {
     const length = contentLength(packed);
-    const options = { maxOutputLength: UNPACKED_BYTES_MAX, chunkSize: chunkFor(length ?? 0) };
+    if (length === null || length > UNPACKED_BYTES_MAX)
+      throw new Error(`its header does not give a length of at most ${UNPACKED_BYTES_MAX} bytes`);
+    const options = { maxOutputLength: Math.max(length, 1), chunkSize: chunkFor(length) };
     const bytes = await promisify(zstdDecompress)(packed, options);
     // Not every release of Node.js reports a frame that is cut off.
     if (bytes.length !== length)
