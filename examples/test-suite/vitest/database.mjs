@@ -4,6 +4,7 @@ import { inject, test as base } from 'vitest';
 import { query } from './query.mjs';
 
 export const test = base.extend({
+  // oxlint-disable-next-line no-empty-pattern -- Vitest reads the fixtures that this one needs from the pattern
   url: async ({}, use) => {
     const name = `test_${randomUUID()}`;
     await query(inject('url'), `create database "${name}" template seed`);
