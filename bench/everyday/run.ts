@@ -2,8 +2,9 @@
  * npm run bench -- everyday: a developer's everyday jobs, on a cluster and on PostgreSQL alone. Prints Markdown.
  *
  * SIZE (small; or large) gives the defaults of SCALE (pgbench's), ROWS (of the bulk jobs) and TABLES. STORAGE_NODES (1),
- * ROUNDS (5; the median counts). JOBS is a regular expression for the names in jobs.ts. EARLIER names another build,
- * and EARLIER_JOBS the jobs that it takes part in (the short commands; "." for all).
+ * ROUNDS (5; the median counts). For the jobs that copy a template, it gives those of TEMPLATE_TABLES, TEMPLATE_SCALE and COPIES.
+ * JOBS is a regular expression for the names in jobs.ts and template-jobs.ts. EARLIER names another build, and
+ * EARLIER_JOBS the jobs that it takes part in (the short commands; "." for all).
  *
  * With --publish it also writes its part of the results' file, and the pages from that.
  */
@@ -29,10 +30,13 @@ import {
 import { runSteps } from '../runner.js';
 import { COMMAND_JOBS, everydayJobs } from './jobs.js';
 import { Site } from './site.js';
+import { templateJobs, type TemplateSize } from './template-jobs.js';
 
-const SIZES: Readonly<Record<string, Pick<EverydaySize, 'scale' | 'rows' | 'tables'>>> = {
-  small: { scale: 20, rows: 500_000, tables: 1000 },
-  large: { scale: 200, rows: 3_000_000, tables: 3000 },
+const SIZES: Readonly<
+  Record<string, Pick<EverydaySize, 'scale' | 'rows' | 'tables'> & { templates: TemplateSize }>
+> = {
+  small: { scale: 20, rows: 500_000, tables: 1000, templates: { tables: 500, scale: 60, copies: 200 } },
+  large: { scale: 200, rows: 3_000_000, tables: 3000, templates: { tables: 1500, scale: 200, copies: 500 } },
 };
 /** Autovacuum would run at an arbitrary time, also during another server's turn. */
 const SETTINGS = { ...DEFAULT_SETTINGS, autovacuum: 'off' };
@@ -47,8 +51,19 @@ const size: EverydaySize = {
   nodes: numberSetting('STORAGE_NODES', 1),
   rounds: numberSetting('ROUNDS', 5),
 };
-if (!Object.values(size).every((value) => Number.isInteger(value) && value > 0))
-  throw new Error('SCALE, ROWS, TABLES, STORAGE_NODES and ROUNDS must be positive whole numbers');
+const templates: TemplateSize = {
+  tables: numberSetting('TEMPLATE_TABLES', defaults.templates.tables),
+  scale: numberSetting('TEMPLATE_SCALE', defaults.templates.scale),
+  copies: numberSetting('COPIES', defaults.templates.copies),
+};
+if (
+  ![...Object.values(size), ...Object.values(templates)].every(
+    (value) => Number.isInteger(value) && value > 0,
+  )
+)
+  throw new Error(
+    'SCALE, ROWS, TABLES, TEMPLATE_TABLES, TEMPLATE_SCALE, COPIES, STORAGE_NODES and ROUNDS must be positive whole numbers',
+  );
 if (size.rows > size.scale * ROWS_PER_SCALE || size.tables < 100)
   throw new Error(`ROWS must be at most ${ROWS_PER_SCALE} times SCALE, and TABLES at least 100`);
 const chosen = new RegExp(process.env['JOBS'] ?? '.');
@@ -65,12 +80,14 @@ const about = {
 };
 
 const everyday = await onBench(async (bench): Promise<EverydayResults> => {
-  const all = Object.entries(everydayJobs(bench, size));
+  const copying = templateJobs(bench, templates);
+  // They come last, because their templates would make a base backup and a new replica larger.
+  const all = Object.entries({ ...everydayJobs(bench, size), ...copying });
   const jobs = all.filter(([name]) => chosen.test(name));
   if (jobs.length === 0) throw new Error(`JOBS matches none of ${all.map(([name]) => name).join(', ')}`);
   const siteOf = async (name: string, server: Site['server']): Promise<Site> => {
     say(`loading ${name}`);
-    await bench.fill(server, size.scale);
+    if (jobs.some(([job]) => !(job in copying))) await bench.fill(server, size.scale);
     return new Site(name, server, await bench.folder(), install.bindir, bench.signal);
   };
   const sites = [await siteOf(ALONE, await bench.postgres({ settings: SETTINGS }))];

@@ -19,8 +19,8 @@ export function everydayBlock(results: EverydayResults | undefined): string {
     title,
     cell(row[OURS]),
     ...others.flatMap((other) => {
-      const theirs = row[other];
-      return [cell(theirs), theirs ? digits(median(row[OURS]!) / median(theirs)) : ''];
+      const [ours, theirs] = [row[OURS], row[other]];
+      return [cell(theirs), ours && theirs ? digits(median(ours) / median(theirs)) : ''];
     }),
   ]);
   const head = others.flatMap((other) => [other === EARLIER ? `${OURS} ${earlier}` : other, 'Ratio']);
