@@ -1,7 +1,11 @@
-/** Clusters of 0.12.12 and 0.13.0 open in this release, as do their backups: stored/backed-up/make.sh. */
+/** Clusters of 0.12.12, 0.13.0 and 0.14.0 open in this release, as do their backups: stored/backed-up/make.sh. */
 import assert from 'node:assert/strict';
 import { readdirSync, readFileSync, rmSync, symlinkSync } from 'node:fs';
 import path from 'node:path';
+import { idsAmong, readManifest, readPacks } from '../../src/archive/base/page-index.js';
+import { openCatalog } from '../../src/archive/catalog.js';
+import { BASES, VOLUME_OBJECT } from '../../src/archive/format/names.js';
+import { applyRetention } from '../../src/archive/retention.js';
 import { freePort } from '../../src/cluster/ports.js';
 import { openSqlite } from '../../src/base/sqlite.js';
 import { aurora } from '../commands/cli.js';
@@ -9,9 +13,17 @@ import { PATIENCE_MS } from '../helpers/cluster.js';
 import { unpackCluster } from '../helpers/stored-cluster.js';
 import { tempDirectory } from '../helpers/fixture.js';
 
+const DAY_MS = 86_400_000;
 const ITEMS = ['psql', 'postgres', '-XAtc', `select string_agg(v, ' ' order by id) from item`];
 
-for (const name of ['4017c42c', 'd6599608'])
+/** `unlogged`: the rows that its unlogged table has kept. Releases before 0.14.0 emptied those at every stop. */
+const STORED = [
+  { name: '4017c42c', storedFormat: 7, unlogged: '0' },
+  { name: 'd6599608', storedFormat: 7, unlogged: '0' },
+  { name: '2430d8e2', storedFormat: 11, unlogged: '1' },
+];
+
+for (const { name, storedFormat, unlogged } of STORED)
   describe(`a cluster with backups and a WAL directory that was made by ${name}`, function () {
     this.timeout(PATIENCE_MS * 3);
     let dir: string;
@@ -60,13 +72,13 @@ for (const name of ['4017c42c', 'd6599608'])
       try {
         const format = db.prepare('select format from volume').pluck();
         await aurora(['status', '-D', root]);
-        assert.equal(format.get(), 7);
+        assert.equal(format.get(), storedFormat);
         db.exec('update volume set format = 12');
         assert.match(
           (await aurora(['start', '-D', root])).stderr,
           /has format 12, this release reads up to 11/,
         );
-        db.exec('update volume set format = 7');
+        db.exec(`update volume set format = ${storedFormat}`);
       } finally {
         db.close();
       }
@@ -79,8 +91,7 @@ for (const name of ['4017c42c', 'd6599608'])
       assert.equal(await run(root, ...ITEMS, '--branch', 'dev'), 'first archived dev');
       const [login] = /\/\/stored:[^@]+@/.exec(expected('dev.url'))!;
       assert.ok((await run(root, 'branch', 'get', 'dev')).includes(login));
-      // Those releases emptied unlogged tables at every stop.
-      assert.equal(await run(root, 'psql', 'postgres', '-XAtc', 'select count(*) from scratch'), '0');
+      assert.equal(await run(root, 'psql', 'postgres', '-XAtc', 'select count(*) from scratch'), unlogged);
     });
 
     it('continues its backups with their settings', async () => {
@@ -90,4 +101,27 @@ for (const name of ['4017c42c', 'd6599608'])
       await run(root, 'stop');
       assert.equal(await restored(), 'first archived last continued');
     });
+
+    if (name === STORED.at(-1)!.name)
+      it('takes a base backup that reuses packs with gzip, and keeps those when the earlier one expires', async () => {
+        // The take-over has raised the format. Without one, the node must do so.
+        const { store, volume } = await openCatalog(url, null);
+        await store.objects.put(VOLUME_OBJECT, Buffer.from(JSON.stringify({ ...volume, format: 1 })));
+        await run(root, 'start');
+        await run(root, 'backup', 'start', '--wait');
+        await run(root, 'stop');
+        assert.equal((await openCatalog(url, null)).volume.format, 2, 'earlier releases refuse them now');
+        const before = idsAmong(await store.names(BASES));
+        const now = new Date(Date.now() + 2 * DAY_MS);
+        assert.equal(
+          (await applyRetention(store, volume, { retentionMs: DAY_MS, now })).bases,
+          before.length - 1,
+        );
+        const newest = await readManifest(store, before.at(-1)!);
+        const files = (await readPacks(store, newest)).map((pack) => store.has(pack.name));
+        const suffixes = (await Promise.all(files)).map((file) => path.extname(file!.name));
+        assert.deepEqual(new Set(suffixes), new Set(['.gz', '.zst']));
+        await run(root, 'backup', 'verify', '--all', url);
+        assert.equal(await restored('--instant'), 'first archived last continued');
+      });
   });
