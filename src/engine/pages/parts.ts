@@ -3,6 +3,8 @@ import type { PageBuilder } from './versions/builder.js';
 import type { PageCache } from './versions/cache.js';
 import type { PageNames } from './versions/page-names.js';
 import type { ChangeList } from './rows/changes.js';
+import type { CopiedPages } from './versions/copied-pages.js';
+import type { DeferredCopies } from './rows/deferred-copies.js';
 import type { Facts } from './rows/facts.js';
 import type { ForkTable } from './versions/forks.js';
 import type { Holdings } from './rows/holdings.js';
@@ -28,6 +30,9 @@ export interface StoreParts {
   readonly uncached: PageBuilder;
   /** LSNs at which other stores read this one. */
   readonly points: Points;
+  /** The copies of databases whose pages are not written yet, and the pages that stand for those. */
+  readonly copies: DeferredCopies;
+  readonly copied: CopiedPages;
   /** The source of pages that this store does not have itself. */
   readonly origin: Origin;
   /** The groups of pages that this store holds. */

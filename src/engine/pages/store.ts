@@ -16,6 +16,8 @@ import type { RelFileLocator } from '../wal/types.js';
 import { PageBuilder } from './versions/builder.js';
 import { PageCache } from './versions/cache.js';
 import type { ChainReader } from './versions/chain-reader.js';
+import { CopiedPages } from './versions/copied-pages.js';
+import { DeferredCopies } from './rows/deferred-copies.js';
 import { Origin, type SharedPoint } from './versions/origin.js';
 import { RelationList } from './versions/relation-list.js';
 import { DEFAULT_COALESCE } from '../policies/images.js';
@@ -159,9 +161,10 @@ export class PageStore {
       const origin = new Origin(db, parent && parent.parts);
       const holdings = new Holdings(db, () => origin.holdings);
       const unfetched = new Unfetched(db, holdings);
-      const elsewhere = { origin, holdings, unfetched };
       const rows = new ForkRows(db, origin);
       const forks = new ForkTable(rows, changes, options.relationCacheEntries ?? 50_000);
+      const copies = new DeferredCopies(db);
+      const elsewhere = { origin, holdings, unfetched, copied: new CopiedPages(copies, forks, holdings) };
       const applied = (): Lsn => store.appliedLsn;
       const parts: StoreParts = {
         db,
@@ -174,6 +177,7 @@ export class PageStore {
         builder: new PageBuilder(db, cache, redo, counters, elsewhere, 'builder'),
         uncached: new PageBuilder(db, new PageCache(0), redo, new Counters(), elsewhere, 'uncached'),
         points: new Points(db),
+        copies,
         ...elsewhere,
         names: pool && new PageNames(pool, new LastChanges(), { db, forks, origin, holdings }, applied),
         counters,
@@ -603,6 +607,7 @@ export class PageStore {
     changes.clear();
     times.forget();
     cache.clear();
+    this.parts.copies.forget();
     checkFormat(db);
     this.former = this.formerLsn;
     this.flushed = this.marker = readMarker(db);
@@ -685,6 +690,7 @@ export class PageStore {
     relations.put(batch);
     putMarker(batch, marker);
     batch.write(isSynced);
+    this.parts.copies.written();
     changes.clear();
     this.marker = marker;
     if (isSynced) this.flushed = marker;

@@ -67,7 +67,7 @@ describe('the page store, with other formats,', () => {
     assert.equal(format?.[1].toString(), 'aurora pages 1');
     await write('old', rows);
     const old = await directory.store('old', { coalesce: { kind: 'lazy' } });
-    assert.equal(old.parts.db.get(FORMAT_KEY)?.toString(), 'aurora pages 6');
+    assert.equal(old.parts.db.get(FORMAT_KEY)?.toString(), 'aurora pages 7');
     assert.ok(!kindsIn(old).has(Kind.run));
 
     const now = await directory.store('now', { coalesce: { kind: 'lazy' } });
@@ -101,7 +101,7 @@ describe('the page store, with other formats,', () => {
     const lazy: PageStoreOptions = { coalesce: { kind: 'lazy' } };
     const oldParent = await directory.store('old-parent', lazy);
     const old = await directory.store('old-branch', lazy, oldParent);
-    assert.equal(old.parts.db.get(FORMAT_KEY)?.toString(), 'aurora pages 6');
+    assert.equal(old.parts.db.get(FORMAT_KEY)?.toString(), 'aurora pages 7');
     const whole = await emptyVolume(directory, 'now-parent', lazy);
     writeParentHistory(whole.log);
     const now = await branchOf(whole, directory, 'now-branch', lazy);
@@ -127,7 +127,7 @@ describe('the page store, with other formats,', () => {
     // Nothing is left of the dropped forks: the parent's forks do not concern it.
     assert.equal(keysIn(old, KeySpace.fork), 3, 'a relation with its map, and another one');
     retain(old, 'a branch of the branch');
-    assert.equal(old.parts.db.get(FORMAT_KEY)?.toString(), 'aurora pages 6');
+    assert.equal(old.parts.db.get(FORMAT_KEY)?.toString(), 'aurora pages 7');
     for (const store of [old, oldParent, now.store, whole.store]) await directory.close(store);
   });
 
@@ -147,11 +147,11 @@ describe('the page store, with other formats,', () => {
   });
 
   it('refuses a later format, with its name and a hint', async () => {
-    await write('later', [[FORMAT_KEY, Buffer.from('aurora pages 7')]]);
+    await write('later', [[FORMAT_KEY, Buffer.from('aurora pages 8')]]);
     await assert.rejects(directory.store('later'), (err: Error & { code?: string; hint?: string }) => {
       assert.equal(err.code, 'PAGE_FORMAT');
-      assert.match(err.message, /aurora pages 7/);
-      assert.match(err.hint ?? '', /aurora pages 6/);
+      assert.match(err.message, /aurora pages 8/);
+      assert.match(err.hint ?? '', /aurora pages 7/);
       return true;
     });
   });

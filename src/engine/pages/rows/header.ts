@@ -11,10 +11,10 @@ import { spaceKey, FORMAT_KEY, KeySpace, markerKey } from './keys.js';
 import type { Rocks, RocksBatch } from './rocks.js';
 
 /**
- * Formats 1 to 5 have a subset of today's rows, so raising the number is their whole migration. The marker (below)
+ * Formats 1 to 6 have a subset of today's rows, so raising the number is their whole migration. The marker (below)
  * tells which lists are yet to be built.
  */
-const FORMAT = 6;
+const FORMAT = 7;
 const formatText = (format: number): string => `aurora pages ${format}`;
 
 /** Gives an earlier or empty store the present format. Throws PAGE_FORMAT, VOLUME_OTHER_POSTGRES. */

@@ -19,6 +19,7 @@
  *   fill      0e zero:4 part:1 ...                                            see fill-rows.ts
  *   unfetched 0f zero:4 [object:4 pack:4]                                     see unfetched.ts
  *   page      10 zero:4 spc:4 db:4 rel:4 fork:1 block:4 ~lsn:8 kind:1         31 bytes
+ *   copies    11 zero:4 part:1 ...                                            see deferred-copies.ts
  *   slru      20 zero:4 slru:1 page:4 ~lsn:8 kind:1                           19 bytes
  *   fork      30 zero:4 spc:4 db:4 rel:4 fork:1 ~lsn:8                        26 bytes, see forks.ts
  *   fact      40 zero:4 class:1 id:* ~lsn:8                                   see facts.ts
@@ -52,6 +53,7 @@ export const KeySpace = {
   fill: 0x0e,
   unfetched: 0x0f,
   page: 0x10,
+  copies: 0x11,
   slru: 0x20,
   fork: 0x30,
   fact: 0x40,

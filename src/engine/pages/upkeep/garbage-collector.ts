@@ -6,7 +6,8 @@
  *   - versions that a drop, a new incarnation or a floor has hidden at H, and therefore permanently, since
  *     these only ever hide more,
  *   - objects that had ceased to exist by H.
- * Versions that a read as of a point before H sees (points.ts) stay, too. A listed page with a long or
+ * Versions that a read as of a point before H sees (points.ts) stay, too, and those that a deferred copy of a
+ * database reads (copy-sweep.ts). A listed page with a long or
  * large chain gets an image first, and the chain is removed.
  *
  * A pass visits the objects that ingest has listed as changed, in slices; ingest, reads or a crash may come
@@ -17,6 +18,7 @@ import type { Lsn } from '../../lsn.js';
 import { FactClass } from '../rows/facts.js';
 import { spaceKey, KeySpace, prefixEnd } from '../rows/keys.js';
 import type { PageStore } from '../store.js';
+import { CopySweeps } from './copy-sweep.js';
 import { HeldSweep, ListedSweep, RowSweep, WholeSweep } from './sweeps.js';
 import { GcCounters, type KeyRange, type Pass, type Sweep } from './pass.js';
 
@@ -28,8 +30,11 @@ export class GarbageCollector {
   private sweeps: Sweep[] = [];
   /** PageStore.replacements when the pass began. */
   private replacements = 0;
-  /** Points.removals when the pass began. */
+  /** The removals of points and copies when the pass began. */
   private removals = 0;
+  private copies: CopySweeps | null = null;
+  /** The free space of the store's disk. */
+  freeBytes: () => number = () => Infinity;
 
   constructor(
     private readonly store: PageStore,
@@ -43,13 +48,12 @@ export class GarbageCollector {
   }
 
   /**
-   * There is work even if the horizon has not moved: a point was released, or the store was reopened, which
-   * ends a pass.
+   * There is work even if the horizon has not moved: a point or a copy was released, a copy lacks images, or the
+   * store was reopened, which ends a pass.
    */
   get isDue(): boolean {
-    return (
-      this.removals !== this.store.parts.points.removals || this.replacements !== this.store.replacements
-    );
+    const { store, removals, replacements, copies } = this;
+    return removals !== removalsIn(store) || replacements !== store.replacements || !!copies?.isUnfinished;
   }
 
   /**
@@ -60,17 +64,20 @@ export class GarbageCollector {
     this.store.raiseHorizon(horizon);
     const { parts, unlistedLsn } = this.store;
     this.replacements = this.store.replacements;
-    this.removals = parts.points.removals;
+    this.removals = removalsIn(this.store);
     const pass: Pass = {
       parts,
       horizon: this.store.horizon,
       points: parts.points.before(this.store.horizon),
+      pointsBySource: new Map(),
       batch: parts.db.batch(),
       counters: this.counters,
       stepKeys: () => this.stepKeys,
     };
-    this.sweeps = [new RowSweep(pass, controlStates()), new ListedSweep(pass), new HeldSweep(pass)];
+    const copies = (this.copies = new CopySweeps(pass, this.freeBytes));
+    this.sweeps = [copies.first, new RowSweep(pass, controlStates()), new ListedSweep(pass), new HeldSweep(pass)];
     if (unlistedLsn > 0 && unlistedLsn <= pass.horizon) this.sweeps.push(new WholeSweep(this.store, pass));
+    this.sweeps.push(copies.last);
   }
 
   /**
@@ -98,6 +105,10 @@ export class GarbageCollector {
     this.sweeps.shift();
     if (this.sweeps.length === 0) this.counters.passes++;
   }
+}
+
+function removalsIn({ parts }: PageStore): number {
+  return parts.points.removals + parts.copies.removals;
 }
 
 /** The key range of the control states. Each batch adds one, and they are not in the change list. */

@@ -1,6 +1,7 @@
 /** One pass of garbage collection: the state that its sweeps share, and the walk through keys. */
 import type { Lsn } from '../../lsn.js';
-import { LSN_BYTES, writeInvertedLsn } from '../rows/keys.js';
+import { placeName } from '../rows/deferred-copies.js';
+import { KeySpace, LSN_BYTES, writeInvertedLsn } from '../rows/keys.js';
 import { putHeld } from '../rows/points.js';
 import type { RocksBatch } from '../rows/rocks.js';
 import type { StoreParts } from '../parts.js';
@@ -16,6 +17,8 @@ export class GcCounters {
   forksRemoved = 0;
   /** Images written to replace the chains of cold pages. */
   imagesWritten = 0;
+  /** Images written for deferred copies of databases. */
+  pagesCopied = 0;
   /** Cold pages that could not be rebuilt: reading them fails with the reason. They keep their chain. */
   failures = 0;
 }
@@ -25,10 +28,21 @@ export interface Pass {
   readonly horizon: Lsn;
   /** Points before the horizon, newest first. Versions that reads at them see stay, too. */
   readonly points: readonly Lsn[];
+  /**
+   * Further points of single databases, by placeName(): the LSNs at which deferred copies read them. Each list also has
+   * `points`. The first sweep fills this (copy-sweep.ts).
+   */
+  readonly pointsBySource: Map<string, readonly Lsn[]>;
   readonly batch: RocksBatch;
   readonly counters: GcCounters;
   /** Keys of the next step. */
   stepKeys(): number;
+}
+
+/** The points of the database that a key of a page or a fork names, the newest first; for other keys, those of the store. */
+export function pointsOf({ points, pointsBySource }: Pass, key: Buffer): readonly Lsn[] {
+  if (pointsBySource.size === 0 || (key[0] !== KeySpace.page && key[0] !== KeySpace.fork)) return points;
+  return pointsBySource.get(placeName({ spcOid: key.readUInt32BE(5), dbOid: key.readUInt32BE(9) })) ?? points;
 }
 
 export interface Sweep {

@@ -9,6 +9,7 @@ import { BLCKSZ } from '../../page/constants.js';
 import type { RelFileLocator } from '../../wal/types.js';
 import { eachBaseRowInSteps, type BaseImage, type BaseRow } from './base.js';
 import { oldestVisible } from '../versions/forks.js';
+import { placeName } from '../rows/deferred-copies.js';
 import { goneError } from '../rows/header.js';
 import {
   Kind,
@@ -156,7 +157,7 @@ export class PageScrub {
    * during a fill, which keeps the horizon from rising, PAGE_NOT_APPLIED and PAGE_NOT_HERE.
    */
   replace(run: ScrubRun, image: BaseImage, at: Lsn): void {
-    const { db, cache, origin, holdings, names } = this.store.partsAsOf(at, null);
+    const { db, cache, origin, copied, holdings, names } = this.store.partsAsOf(at, null);
     if (at > (holdings.fillLsn ?? at))
       throw new DbError('NODE_STORE_BUSY', `the page store in ${this.store.dir} is being filled with groups`);
     if (run.kind === 'pages' && at < holdings.heldSince(run.rel.relNumber, run.fork, image.blkno, 1))
@@ -185,8 +186,8 @@ export class PageScrub {
       from = last && found.length === VERSIONS_AT_ONCE ? keyAfter(last) : null;
     }
     if (image.version > 0) batch.put(key.set(image.version, Kind.coalesced), image.image);
-    // Without a base version here, reads would fall through to the parent's page, which is also wrong.
-    else if (origin.inherits(oldest)) batch.put(key.set(lsn(Math.max(oldest, 1)), Kind.zero), EMPTY_VALUE);
+    // Without a base version here, reads would fall through to the parent's or the source's page, which is also wrong.
+    else if (origin.inherits(oldest) || copied.sourceOf(key, oldest, at)) batch.put(key.set(lsn(Math.max(oldest, 1)), Kind.zero), EMPTY_VALUE);
     names?.options.pool.discard();
     batch.write(true);
     cache.dropRepaired(key.name());
@@ -199,9 +200,11 @@ export class PageScrub {
 
   /** The page as of each point before `before` at which it may exist. */
   private pointsBefore(before: Lsn, target: PageKey | null): PageAtPoint[] {
-    const { forks, points } = this.store.parts;
-    return points
-      .before(before)
+    const { forks, points, copies } = this.store.parts;
+    const ofCopies = copies
+      .between(OLDEST, before)
+      .filter(({ source }) => target !== null && placeName(source) === placeName(target));
+    return [...points.before(before), ...ofCopies.map(({ from }) => from)]
       .filter((at) => target === null || forks.asOf(target, target.fork, at) !== null)
       .map((at) => ({ at, oldest: this.oldestAt(target, at) }));
   }

@@ -7,7 +7,7 @@ import { changeRows, eachChange, LAST_PAGE, removeChangeRows, type ChangedRange 
 import { spaceKey, KeySpace, LSN_BYTES, PAGENO_BYTES, prefixEnd, readInvertedLsn } from '../rows/keys.js';
 import { abandonedHeldRows, heldPrefix } from '../rows/points.js';
 import type { PageStore } from '../store.js';
-import { keyAfter, KeySweep, type KeyRange, type Pass, type Sweep } from './pass.js';
+import { keyAfter, KeySweep, pointsOf, type KeyRange, type Pass, type Sweep } from './pass.js';
 import { PageSweep, relOf, removePagesOf, SlruSweep } from './version-sweep.js';
 
 /**
@@ -42,7 +42,7 @@ export class RowSweep extends KeySweep {
     const { passedAt } = this;
     this.passedAt = version;
     const point =
-      passedAt === null ? undefined : this.pass.points.find((at) => version <= at && at < passedAt);
+      passedAt === null ? undefined : pointsOf(this.pass, key).find((at) => version <= at && at < passedAt);
     if (passedAt !== null && point === undefined) {
       this.remove(key);
     } else if (this.pass.parts.db.get(key)?.[0] === 0) {
@@ -136,8 +136,9 @@ export class HeldSweep extends WorkSweep {
   private from: Buffer | null = null;
 
   protected override nextWork(): Work | null {
-    const { parts, points } = this.pass;
-    const rows = abandonedHeldRows(parts.db, points, this.from, HELD_ROWS_MAX);
+    const { parts, points, pointsBySource } = this.pass;
+    const kept = [...points, ...[...pointsBySource.values()].flat()];
+    const rows = abandonedHeldRows(parts.db, kept, this.from, HELD_ROWS_MAX);
     if (rows.length === 0) return null;
     this.from = keyAfter(rows.at(-1)!);
     // The rows are ordered by their prefixes.

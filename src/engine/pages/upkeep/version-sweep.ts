@@ -25,7 +25,7 @@ import { encodeImage, newestInRow, runEnd, runLength } from '../rows/values.js';
 import type { PageKey } from '../types.js';
 import { CHAIN_BYTES_MAX, MISSING_BASE_BYTES } from '../versions/chain-sizes.js';
 import { oldestVisible, type ForkVersion } from '../versions/forks.js';
-import { keyAfter, KeySweep, type Pass } from './pass.js';
+import { keyAfter, KeySweep, pointsOf, type Pass } from './pass.js';
 
 /** A page as of a point. */
 export interface PageAtPoint {
@@ -329,7 +329,7 @@ export class PageSweep extends VersionSweep {
         const row = rowAt(this.pass, name, at);
         return row?.version.exists ? row.version : null;
       };
-      const points = this.pass.points.flatMap((at) => {
+      const points = pointsOf(this.pass, name).flatMap((at) => {
         const version = existing(at);
         return version ? [{ at, version }] : [];
       });
@@ -366,7 +366,7 @@ export class PageSweep extends VersionSweep {
 function droppedFor(pass: Pass, name: Buffer): { readonly point: Lsn | null } | null {
   const newest = rowAt(pass, name, NEWEST);
   if (!newest || newest.version.exists || newest.changedAt > pass.horizon) return null;
-  return { point: pass.points.find((at) => rowAt(pass, name, at)?.version.exists) ?? null };
+  return { point: pointsOf(pass, name).find((at) => rowAt(pass, name, at)?.version.exists) ?? null };
 }
 
 /** Removes all pages whose keys begin with `name`. */

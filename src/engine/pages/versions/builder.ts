@@ -1,7 +1,8 @@
 /**
  * Builds a page from its versions: finds the newest base version at or before an LSN, and applies the later
  * versions in order. A cached page saves the work up to its version. Where a store shares pages (origin.ts),
- * the parent's page takes the place of a missing base version. README.md in the parent directory has an
+ * the parent's page takes the place of a missing base version, and in a deferred copy of a database its source's does
+ * (copied-pages.ts). README.md in the parent directory has an
  * example.
  *
  * Every page that leaves a store is built here. So this is where a page that the store does not hold is refused
@@ -11,12 +12,13 @@ import { lsn, type Lsn } from '../../lsn.js';
 import type { RedoContext } from '../../redo/types.js';
 import type { PageCache } from './cache.js';
 import { ChainReader, endsInBase } from './chain-reader.js';
+import type { CopiedPages, SourcePage } from './copied-pages.js';
 import { versionsInRow, type BuiltPage, type BulkRead, type Origin, type PageSource } from './origin.js';
 import { RowReplay } from './row-replay.js';
 import { RowMemory } from '../rocksdb/row-memory.js';
 import { goneError } from '../rows/header.js';
 import type { Holdings } from '../rows/holdings.js';
-import { KeySpace, Kind, REL_PREFIX, versionKind, versionLsn, type VersionedKey } from '../rows/keys.js';
+import { KeySpace, Kind, OLDEST, PageVersionKey, REL_PREFIX, versionKind, versionLsn, versionPageno, type VersionedKey } from '../rows/keys.js';
 import type { Rocks, Rows } from '../rows/rocks.js';
 import type { Unfetched } from '../rows/unfetched.js';
 import { newestInRow, runEnd, ZERO_PAGE } from '../rows/values.js';
@@ -24,6 +26,14 @@ import type { Counters, PageKey, VersionInfo } from '../types.js';
 
 const NO_VERSION = 0 as Lsn;
 const NEVER_WRITTEN: BuiltPage = { page: ZERO_PAGE, version: NO_VERSION, deltas: 0 };
+
+/** What a builder must know about pages that have no base version in the store. */
+interface Elsewhere {
+  readonly origin: Origin;
+  readonly holdings: Holdings;
+  readonly unfetched: Unfetched;
+  readonly copied: CopiedPages;
+}
 
 export class PageBuilder implements PageSource {
   /**
@@ -43,13 +53,14 @@ export class PageBuilder implements PageSource {
   private readonly unfetched: Unfetched;
   private readonly replay: RowReplay;
   private readonly rowMemory = new RowMemory();
+  private deeper: PageBuilder | null = null;
 
   constructor(
     private readonly db: Rocks,
     private readonly cache: PageCache,
-    redo: RedoContext,
+    private readonly redo: RedoContext,
     private readonly counters: Counters,
-    elsewhere: { readonly origin: Origin; readonly holdings: Holdings; readonly unfetched: Unfetched },
+    private readonly elsewhere: Elsewhere,
     /** Which of the parent's builders to read shared pages with. */
     private readonly kind: 'builder' | 'uncached',
   ) {
@@ -139,7 +150,8 @@ export class PageBuilder implements PageSource {
     }
     const onBase = endsInBase(rows);
     if (!onBase && !usable) this.unfetched.assertUnwritten(key, oldest);
-    const isInherited = !onBase && !usable && this.origin.inherits(oldest);
+    const source = onBase || usable ? null : this.elsewhere.copied.sourceOf(key, oldest, at);
+    const isInherited = !onBase && !usable && (source !== null || this.origin.inherits(oldest));
     if (rows.length === 0 && !isInherited) return NEVER_WRITTEN;
     let page: Buffer;
     let after = NO_VERSION;
@@ -153,7 +165,8 @@ export class PageBuilder implements PageSource {
       page = bulk ? bulk.page.fill(0) : this.cache.blank();
     }
     if (isInherited) {
-      const inherited = this.inherited(key, target, oldest, page, bulk?.rows ?? null);
+      const ahead = bulk?.rows ?? null;
+      const inherited = source ? this.copied(source, page, ahead) : this.inherited(key, target, oldest, page, ahead);
       if (rows.length === 0) {
         if (inherited.version === NO_VERSION) return NEVER_WRITTEN;
         newest = inherited.version;
@@ -175,7 +188,7 @@ export class PageBuilder implements PageSource {
     const [row, value] = this.db.range(key.newest(at), end, 1);
     if (row && value) return newestInRow(row, value, at);
     this.unfetched.assertUnwritten(key, oldest);
-    return this.inheritedVersion(key, oldest);
+    return this.copiedVersion(key, oldest, at) || this.inheritedVersion(key, oldest);
   }
 
   private listVersions(key: VersionedKey, at: Lsn, oldest: Lsn): VersionInfo[] {
@@ -183,11 +196,38 @@ export class PageBuilder implements PageSource {
     if (!endsInBase(rows)) this.unfetched.assertUnwritten(key, oldest);
     const chain: VersionInfo[] = [];
     for (let i = 0; i < rows.length; i += 2) chain.push(...versionsInRow(rows[i]!, rows[i + 1]!, at));
+    const copiedAt = endsInBase(rows) ? NO_VERSION : this.copiedVersion(key, oldest, at);
+    if (copiedAt !== NO_VERSION) return [...chain, { lsn: copiedAt, kind: 'image', bytes: 0 }];
     const isInherited = !endsInBase(rows) && this.origin.inherits(oldest);
     const inheritance = isInherited ? this.origin.inheritance(this.kind, key, oldest) : null;
     if (inheritance === null) return chain;
     const inherited = inheritance.source.versions(key, inheritance.at, inheritance.oldest);
     return inherited.length > 0 && inherited[0]!.lsn > inheritance.upTo ? chain : [...chain, ...inherited];
+  }
+
+  /** The builder for the sources of copies. It has its own memory for rows, because those of the copy's page are in use. */
+  private get sources(): PageBuilder {
+    const { db, cache, redo, counters, elsewhere, kind } = this;
+    return (this.deeper ??= new PageBuilder(db, cache, redo, counters, elsewhere, kind));
+  }
+
+  /** The LSN of the page's image that a deferred copy stands for; 0 if there is none. */
+  private copiedVersion(key: VersionedKey, oldest: Lsn, at: Lsn): Lsn {
+    const source = this.elsewhere.copied.sourceOf(key, oldest, at);
+    const isWritten = source && this.sources.findNewest(source.key, source.copy.from, source.oldest) > 0;
+    return isWritten ? source.copy.at : NO_VERSION;
+  }
+
+  /** Writes the page of a deferred copy's source over `page`, which is zeros. */
+  private copied({ copy, key, target, oldest }: SourcePage, page: Buffer, ahead: ChainReader | null): BuiltPage {
+    const { sources } = this;
+    if (ahead && !ahead.parent) {
+      const last = new PageVersionKey().setPage(target, target.fork, versionPageno(ahead.end));
+      ahead.parent = sources.chainReader(last.endOf(OLDEST), ahead.pages);
+    }
+    const built = sources.assemble(key, target, copy.from, oldest, { rows: ahead && ahead.parent, page });
+    if (built.page !== page) built.page.copy(page);
+    return built.version === NO_VERSION ? NEVER_WRITTEN : { page, version: copy.at, deltas: 0 };
   }
 
   /**

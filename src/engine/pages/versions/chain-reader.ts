@@ -28,7 +28,7 @@ export const endsInBase = (rows: Rows): boolean => rows.length > 0 && isBase(row
 export type RowSource = Pick<Rocks, 'rangePart'>;
 
 export class ChainReader {
-  /** The reader of the same pages in the parent's store. */
+  /** The reader of the same pages in the parent's store, or in the source of a deferred copy. */
   parent: ChainReader | null = null;
   private rows: Rows = [];
   private next = 0;

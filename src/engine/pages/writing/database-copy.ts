@@ -1,7 +1,7 @@
 /**
  * The pages of a database that is copied file by file (CREATE DATABASE ... STRATEGY file_copy, ALTER DATABASE
- * ... SET TABLESPACE): one record of the WAL, and as many pages as the source has. They are written in steps,
- * before the record itself is put (long-record.ts).
+ * ... SET TABLESPACE): one record of the WAL, and as many pages as the source has. Most copies are deferred
+ * (rows/deferred-copies.ts). The others' pages are written in steps, before the record itself is put (long-record.ts).
  *
  * Until then no reader sees them: they are images at the record's end LSN, which is beyond the applied one. A
  * crash in between leaves some of them, and the record, when it is ingested again, writes the same keys with
@@ -34,6 +34,14 @@ export function isBehind(db: Rocks): boolean {
     Number(db.property('rocksdb.num-immutable-mem-table')) >= FULL_MEMTABLES ||
     Number(db.property('rocksdb.num-files-at-level0')) >= YOUNG_FILES
   );
+}
+
+/**
+ * Whether the source's pages are all here, and stay so. A fill fetches a copy's pages as if they were written, and an instant
+ * restore fetches no page of a database that has been dropped.
+ */
+export function mayDefer({ holdings, unfetched, origin }: StoreParts): boolean {
+  return holdings.fillLsn === null && unfetched.lsn === null && !origin.needsBackups;
 }
 
 /**

@@ -11,6 +11,7 @@ import type { Lsn } from '../../lsn.js';
 import { ForkNumber, Rmgr, type RelFileLocator, type WalRecord } from '../../wal/types.js';
 import type { Effect } from '../effects/types.js';
 import type { StoreParts } from '../parts.js';
+import type { DeferredCopy } from '../rows/deferred-copies.js';
 import { putCopiedDatabase } from '../rows/fill-rows.js';
 import { KeySpace } from '../rows/keys.js';
 import type { ForkNow } from '../rows/packed-forks.js';
@@ -18,7 +19,7 @@ import type { RocksBatch } from '../rows/rocks.js';
 import type { NotFetched } from '../rows/unfetched.js';
 import type { DatabaseEntry, RelationFork } from '../types.js';
 import { databasePrefix } from '../versions/forks.js';
-import { copyPagesInSteps, isBehind } from './database-copy.js';
+import { copyPagesInSteps, isBehind, mayDefer } from './database-copy.js';
 import type { PageWriter } from './writer.js';
 
 /** How many forks one batch can change in a few milliseconds. A new database has fewer. */
@@ -29,6 +30,8 @@ const FEW_DROPS_BYTES = 12 * FEW_FORKS;
 const FORKS_PER_STEP = 64;
 /** The limit of a batch, in rows: 4 MiB of pages. */
 const ROWS_PER_WRITE = 512;
+/** A read of a deferred copy passes through at most this many. The next copy in a chain gets its pages at once. */
+const DEPTH_MAX = 4;
 const FORKS = Object.values(ForkNumber);
 
 /** Whether the record may be a long one. It is then of a database, or larger than a WAL page. */
@@ -48,6 +51,8 @@ export class LongRecord {
   private readonly dropped: (RelFileLocator & { fork: number })[] = [];
   private readonly created: RelationFork[] = [];
   private readonly copies: DatabaseEntry[] = [];
+  private readonly deferred: DeferredCopy[] = [];
+  private readonly droppedDatabases: DatabaseEntry[] = [];
   /** Prefixes of the keys of whole databases that garbage collection must visit. */
   private readonly changed: Buffer[] = [];
   /** Set when the forks were written ahead. */
@@ -95,6 +100,13 @@ export class LongRecord {
     if (this.copies.length > 0) this.parts.holdings.markParentDrops();
     if (this.parts.holdings.fillLsn !== null)
       for (const copy of this.copies) putCopiedDatabase(batch, { ...copy, lsn: this.at });
+    const { copies } = this.parts;
+    // The rows are read only now, because garbage collection changes them.
+    for (const place of this.droppedDatabases) {
+      const copy = copies.current(place);
+      if (copy) copies.put(batch, { ...copy, droppedAt: this.at });
+    }
+    for (const copy of this.deferred) copies.put(batch, copy);
     if (this.putList) {
       this.putList(batch);
       for (const prefix of this.changed) this.parts.changes.thing(prefix);
@@ -130,6 +142,7 @@ export class LongRecord {
   private *dropDatabase(database: DatabaseEntry): Generator<void, void> {
     const forks = yield* this.parts.relations.ofDatabaseInSteps(this.applied, database);
     for (const fork of forks) this.dropped.push(fork);
+    this.droppedDatabases.push(database);
     if (forks.length > 0)
       this.changed.push(databasePrefix(KeySpace.page, database), databasePrefix(KeySpace.fork, database));
   }
@@ -138,9 +151,13 @@ export class LongRecord {
     const { parts, batch, applied, at } = this;
     const forks = yield* parts.relations.ofDatabaseInSteps(applied, source);
     const { spcOid, dbOid } = target;
+    const depth = (parts.copies.current(source)?.depth ?? 0) + 1;
+    const isDeferred = depth <= DEPTH_MAX && mayDefer(parts);
+    const places = { target: { spcOid, dbOid }, source: { spcOid: source.spcOid, dbOid: source.dbOid } };
+    if (isDeferred) this.deferred.push({ ...places, from: applied, at, depth });
     for (const from of forks) {
       const to = { spcOid, dbOid, relNumber: from.relNumber, fork: from.fork, nblocks: from.nblocks };
-      yield* copyPagesInSteps(parts, batch, { from, to, applied, at });
+      if (!isDeferred) yield* copyPagesInSteps(parts, batch, { from, to, applied, at });
       this.created.push(to);
     }
     this.copies.push({ spcOid, dbOid });

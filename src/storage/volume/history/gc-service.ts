@@ -151,6 +151,7 @@ export class GcService {
     this.leases = new Leases(retention.leaseMs, parts.leasesLostMs ?? now);
     this.shortening = new Shortening(parts.shortened, logger);
     this.vacuum = new GarbageCollector(parts.pages);
+    this.vacuum.freeBytes = () => parts.freeBytes?.() ?? Infinity;
     this.starts = new StartHorizon(parts);
     this.logRetention = new LogRetention(
       { ...parts, starts: this.starts, givenUp: () => this.shortening.lsn },
