@@ -14,6 +14,8 @@ import { VolumeSource } from './volume-source.js';
 
 /** Reads are recorded for this long. By then a client has connected, or none is in a hurry. */
 const RECORD_MS = 10_000;
+/** A test suite may copy and drop databases without end. */
+const COPIES_MAX = 4096;
 const MAIN_FORK = /^(base|global|pg_tblspc)\b.*\/[\d.]+$/;
 
 export class PrimarySource extends VolumeSource {
@@ -80,7 +82,13 @@ export class PrimarySource extends VolumeSource {
 
   copied(database: number, from: Lsn | null): boolean {
     void this.savePrefetchList();
+    this.copies.delete(database);
     this.copies.set(database, from);
+    if (from === null) return true;
+    // Later fetches then have later stamps than any block of which this is a copy (preload/files/templates.h).
+    this.readLsn?.raise(from);
+    // The newest half are left, so that no read must wait for a node to apply a recent copy.
+    if (this.copies.size > COPIES_MAX) this.moveTo([...this.copies.values()][COPIES_MAX / 2] ?? from);
     return true;
   }
 

@@ -30,12 +30,12 @@ export class VolumeSource implements PageSource {
     this.mainLsn = lsn;
   }
 
-  /** No absent block of a main fork has changed since this LSN either. */
+  /** No absent block of a relation has changed since this LSN either. */
   moveTo(lsn: Lsn): void {
     if (lsn > this.mainLsn) this.mainLsn = lsn;
   }
 
-  /** The LSN at which main forks of a database are read. */
+  /** The LSN at which the relations of a database are read. */
   protected lsnOf(_database: number): Lsn {
     return this.mainLsn;
   }
@@ -51,8 +51,7 @@ export class VolumeSource implements PageSource {
   async fetch(path: string, firstBlock: number, count: number, timing?: ReadTiming): Promise<Buffer> {
     const file = parseDataPath(path);
     const at = file.firstBlock + firstBlock;
-    const since =
-      file.kind === 'relation' && file.fork === ForkNumber.main ? this.lsnOf(file.rel.dbOid) : this.lsn;
+    const since = file.kind === 'relation' ? this.lsnOf(file.rel.dbOid) : this.lsn;
     const pages = await readUnchanged(since, this.position, (lsn) =>
       this.read(path, file, at, count, lsn, timing),
     );

@@ -41,7 +41,7 @@ enum { COMMIT_OFF = 0, COMMIT_LOCAL_FLUSH = 1, COMMIT_REMOTE_FLUSH = 3 };
 /* ObjectAccessType, objectaccess.h */
 enum { ACCESS_DROP = 1, ACCESS_FUNCTION_EXECUTE = 4 };
 /* bufmgr.h; ProcSignalBarrierType, procsignal.h */
-enum { BUFFER_SHARE = 1, BARRIER_CLOSE_FILES = 0 };
+enum { BUFFER_SHARE = 1, BUFFER_EXCLUSIVE = 2, READ_NORMAL = 0, BARRIER_CLOSE_FILES = 0 };
 /* BackendType, miscadmin.h */
 enum { B_INVALID = 0 };
 /* GucContext and GucSource, guc.h */
@@ -91,6 +91,8 @@ enum { STRATEGY_EQUAL = 3, PRIVILEGE_SELECT = 2 };
 #define FIRST_USER_OID 16384u
 /* relpath.h; the bits of a buffer's state, buf_internals.h */
 #define MAIN_FORK 0
+#define VM_FORK 2
+#define INIT_FORK 3
 #define BUFFER_PINS 0x3ffffu
 #define BUFFER_LOCKED 0x400000u
 #define BUFFER_DIRTY 0x800000u

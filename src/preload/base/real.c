@@ -13,8 +13,8 @@ void real_bind(void)
         BIND(pwritev);
     BIND(lseek), BIND(ftruncate), BIND(truncate), BIND(copy_file_range), BIND(unlink), BIND(rename),
         BIND(posix_fadvise), BIND(posix_fallocate);
-    BIND(dup), BIND(dup2), BIND(fopen), BIND(mkdir), BIND(opendir), BIND(readdir), BIND(closedir),
-        BIND(listen), BIND(send), BIND(recv), BIND(epoll_wait), BIND(strerror_r);
+    BIND(dup), BIND(dup2), BIND(fopen), BIND(mkdir), BIND(rmdir), BIND(opendir), BIND(readdir),
+        BIND(closedir), BIND(listen), BIND(send), BIND(recv), BIND(epoll_wait), BIND(strerror_r);
     BIND(bind), BIND(accept), BIND(connect), BIND(epoll_ctl), BIND(waitpid);
 #undef BIND
     real_bound = true;

@@ -34,6 +34,7 @@ struct real_calls {
     int (*dup2)(int, int);
     FILE *(*fopen)(const char *, const char *);
     int (*mkdir)(const char *, mode_t);
+    int (*rmdir)(const char *);
     DIR *(*opendir)(const char *);
     struct dirent *(*readdir)(DIR *);
     int (*closedir)(DIR *);

@@ -30,7 +30,8 @@ const char *server_find_symbols(void)
     FIND(ProcessUtility_hook), FIND(object_access_hook), FIND(standard_ProcessUtility),
         FIND(ProcessInterrupts);
     FIND(ReadRecentBuffer), FIND(LockBuffer), FIND(FlushOneBuffer), FIND(UnlockReleaseBuffer);
-    FIND(ReadBufferWithoutRelcache), FIND(EmitProcSignalBarrier), FIND(WaitForProcSignalBarrier);
+    FIND(log_newpage_buffer), FIND(ReadBufferWithoutRelcache), FIND(EmitProcSignalBarrier),
+        FIND(WaitForProcSignalBarrier);
     FIND(pgWalUsage), FIND(synchronous_commit), FIND(assign_synchronous_commit), FIND(MyBackendType),
         FIND(MyLogicalRepWorker);
     FIND(RegisterXactCallback), FIND(CreateCommandTag), FIND(GetCommandTagName), FIND(GetFlushRecPtr),

@@ -136,6 +136,7 @@ struct server {
     int (*ReadBufferWithoutRelcache)(struct locator relation, int fork, uint32_t block, int mode,
                                      void *strategy, bool is_permanent);
     void (*LockBuffer)(int buffer, int mode);
+    uint64_t (*log_newpage_buffer)(int buffer, bool is_standard);
     void (*FlushOneBuffer)(int buffer);
     void (*UnlockReleaseBuffer)(int buffer);
     uint64_t (*EmitProcSignalBarrier)(int type);

@@ -10,6 +10,7 @@
 #include "../base/paths.h"
 #include "../base/server.h"
 #include "../files/borrowed.h"
+#include "../files/templates.h"
 #include "../pool/pool.h"
 
 #define REMEMBERED_HANDLES 1024
@@ -22,7 +23,8 @@ void announce(const struct tracked *t, struct range r)
 {
     if (r.end - r.first > RUN_MAX) r.end = r.first + RUN_MAX;
     for (struct range run = remote_run(t, r); run.first < run.end; run = remote_run(t, r)) {
-        if (count_lent(t, run) == 0 && !pool_has(t->rel, run.first, run.end - run.first))
+        if (count_lent(t, run) == 0 && !template_has(t, run) &&
+            !pool_has(t->rel, run.first, run.end - run.first))
             agent_hint(t->rel, run.first, run.end - run.first);
         r.first = run.end;
     }

@@ -21,7 +21,6 @@
 #include "../cache/marks.h"
 #include "../sleep/postmaster.h"
 #include "../files/blocks.h"
-#include "../files/copies.h"
 #include "../files/late.h"
 #include "../files/maps.h"
 #include "../files/neighbours.h"
@@ -101,7 +100,6 @@ static int open_as(int dir_fd, const char *path, int flags, mode_t mode, struct 
     expected_set(fd, file);
     if (track(fd, rel, flags) < 0 || ((flags & O_TRUNC) && ftruncate(fd, 0) < 0)) return refuse(fd);
     written_opened(fd, rel);
-    if (is_new) copy_created(fd);
     if (is_new) init_forks_created(rel);
     return fd;
 }
@@ -227,10 +225,8 @@ ssize_t read(int fd, void *buf, size_t size)
     ready();
     if (map_marks(fd) < 0) return -1;
     if (!tracked(fd)) return unless_cut(fd, size, real.read(fd, buf, size));
-    ssize_t wanted = copy_skip(fd, size);
-    if (wanted < 0) return -1;
     off_t from = lseek(fd, 0, SEEK_CUR);
-    return advance(fd, from, pread(fd, buf, (size_t) wanted, from));
+    return advance(fd, from, pread(fd, buf, size, from));
 }
 
 ssize_t __read_chk(int fd, void *buf, size_t size, size_t capacity)

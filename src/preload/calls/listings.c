@@ -18,10 +18,13 @@
 
 #include "../base/paths.h"
 #include "../base/real.h"
+#include "../base/server.h"
 #include "../files/databases.h"
 #include "../files/late.h"
 #include "../wal/init-forks.h"
 #include "../wal/slots.h"
+#include "copied-files.h"
+#include "copies.h"
 #include "names.h"
 #include "refusals.h"
 
@@ -30,6 +33,8 @@ struct listing {
     DIR *dir;
     const struct late_list *files; /* NULL in a listing of directories */
     struct places directories;
+    struct names
+        left; /* if it has any, the listing is of these alone: a template's files that PostgreSQL must copy */
     size_t at, count;
     bool ended; /* the real directory; asking again would cost a system call for each pending file */
     struct dirent entry;
@@ -59,14 +64,9 @@ static int record_pending(const char *path, struct listing **pending)
     return 0;
 }
 
-DIR *opendir(const char *path)
+/* `found` is freed with the listing, or if there is none. */
+static DIR *open_with(const char *path, struct listing *found)
 {
-    ready();
-    slots_listing(path);
-    init_forks_listing(path);
-    refuse_masked_backup();
-    struct listing *found = NULL;
-    if (check_directory(path) < 0 || record_pending(path, &found) < 0) return NULL;
     DIR *dir = real.opendir(path);
     if (!found) return dir;
     if (!dir) {
@@ -81,6 +81,52 @@ DIR *opendir(const char *path)
     listings = found;
     pthread_mutex_unlock(&mutex);
     return dir;
+}
+
+/* Copies the names, because errors may be raised while they are used. */
+static int read_names(DIR *dir, struct names *names)
+{
+    size_t capacity = 0;
+    errno = 0;
+    for (struct dirent *entry; (entry = readdir(dir)); errno = 0) {
+        if (names->count == capacity) {
+            const char **more = server.palloc((capacity = 2 * capacity + 1024) * sizeof *more);
+            names->at = names->count > 0 ? memcpy(more, names->at, names->count * sizeof *more) : more;
+        }
+        names->at[names->count++] = strcpy(server.palloc(strlen(entry->d_name) + 1), entry->d_name);
+    }
+    int failure = errno;
+    closedir(dir);
+    errno = failure;
+    return failure == 0 ? 0 : -1;
+}
+
+/* Shares what it can of a template's files, and lists the others, among which is always ".". */
+static DIR *open_template(const char *path, DIR *all)
+{
+    struct names files = {0};
+    if (read_names(all, &files) < 0 || share_files(below_data_dir(path), copy_target(), &files) < 0)
+        return NULL;
+    struct listing *found = calloc(1, sizeof *found);
+    if (!found) return NULL;
+    found->left = files;
+    found->ended = true;
+    return open_with(path, found);
+}
+
+DIR *opendir(const char *path)
+{
+    ready();
+    slots_listing(path);
+    init_forks_listing(path);
+    refuse_masked_backup();
+    struct listing *found = NULL;
+    enum listing_use use = listing_use_of(path);
+    if (use != LISTS_TO_TEST && check_directory(path) < 0) return NULL;
+    if (use == LISTS_TO_DROP) late_drop_waiting(below_data_dir(path));
+    if (record_pending(path, &found) < 0) return NULL;
+    DIR *dir = open_with(path, found);
+    return dir && use == LISTS_TO_COPY ? open_template(path, dir) : dir;
 }
 
 /* Returns the link to a directory's listing, which is NULL if it has none. The caller holds the mutex. */
@@ -104,7 +150,8 @@ static bool waited(const struct listing *listing, const char *name)
 {
     size_t i = listing->files ? late_named(listing->files, name) : database_named(listing->directories, name);
     if (i == SIZE_MAX) return false;
-    return listing->waited[listing->files ? i : i - listing->directories.first];
+    if (!listing->files) i -= listing->directories.first;
+    return i < listing->count && listing->waited[i];
 }
 
 static struct dirent *next_waiting(struct listing *listing)
@@ -119,6 +166,14 @@ static struct dirent *next_waiting(struct listing *listing)
     entry->d_type = listing->files ? DT_REG : DT_DIR;
     entry->d_reclen = sizeof *entry;
     return entry;
+}
+
+static struct dirent *next_left(struct listing *listing)
+{
+    if (listing->at == listing->left.count) return NULL;
+    listing->entry = (struct dirent){.d_ino = 1, .d_type = DT_UNKNOWN, .d_reclen = sizeof(struct dirent)};
+    strcpy(listing->entry.d_name, listing->left.at[listing->at++]);
+    return &listing->entry;
 }
 
 struct dirent *readdir(DIR *dir)
@@ -138,7 +193,7 @@ struct dirent *readdir(DIR *dir)
         }
     }
     errno = saved;
-    return next_waiting(listing);
+    return listing->left.count > 0 ? next_left(listing) : next_waiting(listing);
 }
 
 int closedir(DIR *dir)

@@ -9,6 +9,7 @@
 #include "../base/paths.h"
 #include "../base/real.h"
 #include "../base/server.h"
+#include "copies.h"
 
 #define NOT_SUPPORTED "0A000"
 
@@ -62,7 +63,11 @@ static bool is_tablespace_elsewhere(const char *path)
 int mkdir(const char *path, mode_t mode)
 {
     ready();
-    if (!is_tablespace_elsewhere(path)) return real.mkdir(path, mode);
+    if (!is_tablespace_elsewhere(path)) {
+        int result = real.mkdir(path, mode);
+        if (result == 0) copy_directory_made(path);
+        return result;
+    }
     static const char what[] = "tablespaces cannot have a location here, because their files are in storage";
     static const char how[] = "SET allow_in_place_tablespaces = on; CREATE TABLESPACE name LOCATION ''";
     raise_error(LEVEL_ERROR, NOT_SUPPORTED, what, how);

@@ -20,6 +20,7 @@
 #include "neighbours.h"
 #include "repair.h"
 #include "stamped.h"
+#include "templates.h"
 
 /*
  * A growing file is marked ahead, up to the next multiple of this. That needs no more space in the map, and
@@ -193,7 +194,8 @@ static int fill(const struct tracked *t, int fd, int lock_fd, struct range r, in
     for (struct range run = remote_run(t, r); run.first < run.end; run = remote_run(t, r)) {
         bool keep;
         agent_lock();
-        const char *pages = fetch(t, lock_fd, run, deadline_ms, &keep);
+        const char *pages = template_pages(t, run);
+        if (!pages) pages = fetch(t, lock_fd, run, deadline_ms, &keep);
         int result = pages ? put(t, fd, lock_fd, pages, run) : -1, err = errno;
         agent_unlock();
         errno = err;
@@ -261,13 +263,15 @@ static bool keep_pages(const struct tracked *t, int fd, int lock_fd, const char 
 static int read_run(const struct tracked *t, int fd, int lock_fd, const struct read_request *read_request,
                     struct range run, int64_t deadline_ms)
 {
-    bool keep;
     agent_lock();
-    const char *pages = fetch(t, lock_fd, run, deadline_ms, &keep);
+    /* A scan of a copy leaves nothing on the disk while the template has its pages. */
+    const char *copied = template_pages(t, run);
+    bool keep = run.end - run.first < SCAN_BLOCKS && sweeps() == 0;
+    const char *pages = copied ? copied : fetch(t, lock_fd, run, deadline_ms, &keep);
     int result = pages ? 0 : -1, err = errno;
     if (pages) deliver(read_request, run, pages);
     if (pages && keep && !read_request->keeps_none) keep_pages(t, fd, lock_fd, pages, run);
-    else if (pages && (read_request->keeps_none || pool_is_in_use())) hints_note(t, run, pages);
+    else if (pages && !copied && (read_request->keeps_none || pool_is_in_use())) hints_note(t, run, pages);
     agent_unlock();
     errno = err;
     return result;
@@ -281,7 +285,8 @@ static bool read_with_neighbours(const struct tracked *t, int fd, int lock_fd,
                                  const struct read_request *read_request, uint32_t block, struct range group,
                                  int64_t deadline_ms)
 {
-    if (group.first == group.end || pool_has(t->rel, block, 1) || !try_lock_more(lock_fd, group))
+    if (group.first == group.end || pool_has(t->rel, block, 1) ||
+        template_has(t, (struct range){block, block + 1}) || !try_lock_more(lock_fd, group))
         return false;
     struct range r = neighbours_in(t, block, group);
     if (r.first == r.end) return false;
@@ -569,17 +574,4 @@ int allocate(const struct tracked *t, int fd, off_t offset, off_t size)
     if (lock_fd < 0) return errno;
     int result = mark(t, lock_fd, added, CHANGED) < 0 ? errno : real.posix_fallocate(fd, offset, size);
     return (int) unlock(lock_fd, result);
-}
-
-int append_remote(const struct tracked *t, int fd, struct range r)
-{
-    borrowing_exclude_database(t->rel);
-    /* A new file's map already has these marks, and a file that was written to is marked ahead. */
-    if (r.first > 0) {
-        int lock_fd = lock_blocks(t, fd, r);
-        if (lock_fd < 0 || unlock(lock_fd, mark(t, lock_fd, r, REMOTE)) < 0) return -1;
-    }
-    if (real.ftruncate(fd, (off_t) r.end * BLOCK_SIZE) < 0) return -1;
-    expected_grown(t->expected, (off_t) r.end * BLOCK_SIZE);
-    return 0;
 }

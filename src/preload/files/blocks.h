@@ -63,9 +63,6 @@ int truncate_locked(const struct tracked *t, int fd, off_t size);
 /* Like posix_fallocate, returns an error number. */
 int allocate(const struct tracked *t, int fd, off_t offset, off_t size);
 
-/* Appends blocks that exist only in storage. Returns -1 with errno on failure. */
-int append_remote(const struct tracked *t, int fd, struct range r);
-
 /*
  * Fetches a whole file, and pins it while the returned descriptor is open. Returns -1 with errno on failure.
  */

@@ -61,16 +61,16 @@ bool is_first_miss(const struct tracked *t, uint32_t block)
     return !__atomic_exchange_n(place, true, __ATOMIC_RELAXED);
 }
 
-void borrowing_exclude_database(const char *rel)
+void borrowing_exclude_database(uint32_t database)
 {
-    struct block_range file;
-    if (report && parse_main_fork(rel, &file))
-        __atomic_store_n(&shared->is_copy[file.database % COPY_PLACES], true, __ATOMIC_SEQ_CST);
+    if (report) __atomic_store_n(&shared->is_copy[database % COPY_PLACES], true, __ATOMIC_SEQ_CST);
 }
 
 /* An evicted block keeps its stamp. The mapping cannot be asked, since the map may end before that. */
-static void refuse_evicted(const struct tracked *t, struct range r, bool *wanted)
+void refuse_evicted(const struct tracked *t, struct range r, bool *wanted)
 {
+    /* A changed block is evicted only after a sweep has settled it. */
+    if (sweeps() == 0) return;
     char path[PATH_MAX];
     struct stamp stamps[RUN_MAX] = {0};
     uint32_t count = r.end - r.first;
@@ -85,8 +85,7 @@ uint32_t borrow(const struct tracked *t, struct range r, char *const *pages, boo
     bool wanted[RUN_MAX];
     uint32_t count = r.end - r.first;
     for (uint32_t i = 0; i < count; i++) wanted[i] = state_of(t, r.first + i) == REMOTE;
-    /* A changed block is evicted only after a sweep has settled it. */
-    if (sweeps() > 0) refuse_evicted(t, r, wanted);
+    refuse_evicted(t, r, wanted);
     memcpy(is_borrowed, wanted, count);
     agent_lock();
     uint32_t found = loans_read(t->rel, r, wanted, pages);

@@ -30,8 +30,11 @@ bool borrowed_accept(const struct tracked *t, struct range r, char *const *pages
 /* Records that a scan could not borrow this block, and returns whether that is the first time. */
 bool is_first_miss(const struct tracked *t, uint32_t block);
 
-/* Call it before a new file gets absent blocks. They are not those of a lender's file of that name. */
-void borrowing_exclude_database(const char *rel);
+/* Clears the places in `wanted` of those absent blocks that this run has had, and so may have changed. */
+void refuse_evicted(const struct tracked *t, struct range r, bool *wanted);
+
+/* Call it before a new database gets absent blocks. They are not those of a lender's files of those names. */
+void borrowing_exclude_database(uint32_t database);
 
 #pragma GCC visibility pop
 #endif

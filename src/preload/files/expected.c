@@ -4,18 +4,16 @@
 #include <errno.h>
 #include <fcntl.h>
 #include <limits.h>
-#include <linux/memfd.h>
 #include <pthread.h>
 #include <stdio.h>
 #include <string.h>
-#include <sys/mman.h>
-#include <sys/syscall.h>
 #include <unistd.h>
 
 #include "../base/lost.h"
 #include "../base/paths.h"
 #include "../base/real.h"
 #include "../base/server.h"
+#include "../base/shared.h"
 
 #define FD_MAX 65536
 #define BUCKETS 16384
@@ -51,11 +49,7 @@ static struct expected descriptors[FD_MAX];
 
 /* ---- the table ---- */
 
-static void lock(void)
-{
-    /* Its holder was killed, so the server is about to end. */
-    if (pthread_mutex_lock(&table->mutex) == EOWNERDEAD) pthread_mutex_consistent(&table->mutex);
-}
+static void lock(void) { lock_shared_mutex(&table->mutex); }
 
 static void unlock(void) { pthread_mutex_unlock(&table->mutex); }
 
@@ -145,6 +139,14 @@ int expected_each(const char *directory, int (*check)(const char *rel))
 
 /* ---- the server's own changes ---- */
 
+static void raise_to(off_t *length, off_t end)
+{
+    off_t known = LOAD(*length);
+    while (known < end &&
+           !__atomic_compare_exchange_n(length, &known, end, false, __ATOMIC_SEQ_CST, __ATOMIC_SEQ_CST))
+        continue;
+}
+
 bool expected_is_current(struct expected file)
 {
     return file.entry && LOAD(file.entry->generation) == file.generation;
@@ -168,6 +170,20 @@ void expected_created(struct expected file)
 {
     lock();
     if (expected_is_current(file)) STORE(file.entry->state, EXISTS);
+    unlock();
+}
+
+void expected_made(const char *rel, struct first_lengths lengths)
+{
+    struct expected file;
+    if (!expected_name(rel)) return;
+    expected_creating(rel, &file);
+    lock();
+    if (expected_is_current(file)) {
+        raise_to(&file.entry->bytes, lengths.bytes);
+        raise_to(&file.entry->map_bytes, lengths.map_bytes);
+        STORE(file.entry->state, EXISTS);
+    }
     unlock();
 }
 
@@ -195,14 +211,6 @@ void expected_truncating(struct expected file, off_t bytes)
     if (!expected_is_current(file) || bytes >= LOAD(file.entry->bytes)) return;
     STORE(file.entry->bytes, bytes);
     __atomic_add_fetch(&file.entry->truncations, 1, __ATOMIC_SEQ_CST);
-}
-
-static void raise_to(off_t *length, off_t end)
-{
-    off_t known = LOAD(*length);
-    while (known < end &&
-           !__atomic_compare_exchange_n(length, &known, end, false, __ATOMIC_SEQ_CST, __ATOMIC_SEQ_CST))
-        continue;
 }
 
 void expected_grown(struct expected file, off_t end)
@@ -303,34 +311,12 @@ static int enter_directory(const char *directory)
     return real.closedir(dir);
 }
 
-/* Unlike anonymous memory, a file in memory counts against vm.overcommit_memory = 2 only as far as it is
- * used. */
-static void *map_table(void)
-{
-    int fd = (int) syscall(SYS_memfd_create, "openaurora-files", MFD_CLOEXEC);
-    if (fd < 0) return MAP_FAILED;
-    void *mapped = real.ftruncate(fd, sizeof *table) < 0
-                       ? MAP_FAILED
-                       : mmap(NULL, sizeof *table, PROT_READ | PROT_WRITE, MAP_SHARED, fd, 0);
-    int saved = errno;
-    real.close(fd);
-    if (mapped != MAP_FAILED) madvise(mapped, sizeof *table, MADV_DONTDUMP);
-    errno = saved;
-    return mapped;
-}
-
 int expected_join(void)
 {
     static const char *const directories[] = {"pg_xact", "pg_multixact/offsets", "pg_multixact/members",
                                               "pg_commit_ts", "pg_twophase"};
-    pthread_mutexattr_t shared;
-    void *mapped = map_table();
-    if (mapped == MAP_FAILED) return -1;
-    table = mapped;
-    pthread_mutexattr_init(&shared);
-    pthread_mutexattr_setpshared(&shared, PTHREAD_PROCESS_SHARED);
-    pthread_mutexattr_setrobust(&shared, PTHREAD_MUTEX_ROBUST);
-    if ((errno = pthread_mutex_init(&table->mutex, &shared)) != 0) return -1;
+    if (!(table = map_shared("openaurora-files", sizeof *table))) return -1;
+    init_shared_mutex(&table->mutex);
     for (size_t i = 0; i < sizeof directories / sizeof *directories; i++)
         if (enter_directory(directories[i]) < 0) return -1;
     return 0;

@@ -47,6 +47,9 @@ int expected_each(const char *directory, int (*check)(const char *rel));
 /* Call these around the creation of a file. The first returns false if the file has an entry already. */
 bool expected_creating(const char *rel, struct expected *file);
 void expected_created(struct expected file);
+/* Enters a copy's file, which the library has just created. Unlike a start's, it leaves no entry at its
+ * removal. */
+void expected_made(const char *rel, struct first_lengths lengths);
 /* Call these before the server removes or shortens a file, and after it has written up to `end`. */
 void expected_removing(struct expected file);
 void expected_truncating(struct expected file, off_t bytes);

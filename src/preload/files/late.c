@@ -18,35 +18,10 @@
 #include "../base/server.h"
 #include "../cache/marks.h"
 #include "../layers.h"
+#include "copy-table.h"
 #include "databases.h"
 
 #define MAGIC 0x5050414fu /* OAPP */
-
-/* The sorted list as storage sends it (packed-forks.ts). It is followed by one state byte per entry. */
-struct late_file {
-    uint32_t spc, db, rel;
-    uint8_t fork;
-    uint32_t nblocks;
-} __attribute__((packed));
-struct contents {
-    uint32_t magic, count;
-    struct late_file files[];
-};
-
-/*
- * A WAITING file exists only in the list. Once it is DONE the list is irrelevant: the file exists like any
- * other, or has been removed.
- */
-enum { WAITING = 0, DONE = 1 };
-
-struct late_list {
-    struct late_list *next;
-    struct place place;
-    const struct contents *contents;
-    const uint8_t *states;
-    struct stat st;
-    char path[];
-};
 
 /* The lists that this process has used. None is ever removed, so they can be read without the mutex. */
 static struct late_list *lists;
@@ -65,7 +40,7 @@ static int open_list(struct late_list *list)
 {
     int fd = real.open(list->path, O_RDONLY | O_CLOEXEC);
     if (fd < 0) return lost_if_gone(list->path);
-    const struct contents *mapped = MAP_FAILED;
+    struct late_contents *mapped = MAP_FAILED;
     if (fstat(fd, &list->st) == 0) {
         if (list->st.st_size == 0) file_lost(list->path, "has been cut short");
         else mapped = mmap(NULL, (size_t) list->st.st_size, PROT_READ, MAP_SHARED, fd, 0);
@@ -76,11 +51,11 @@ static int open_list(struct late_list *list)
     if (mapped == MAP_FAILED) return -1;
     size_t states_at = sizeof *mapped + mapped->count * sizeof mapped->files[0];
     if (mapped->magic != MAGIC || (size_t) list->st.st_size != states_at + mapped->count) {
-        munmap((void *) mapped, (size_t) list->st.st_size);
+        munmap(mapped, (size_t) list->st.st_size);
         return file_lost(list->path, "is damaged");
     }
     list->contents = mapped;
-    list->states = (const uint8_t *) mapped + states_at;
+    list->states = (uint8_t *) mapped + states_at;
     return 0;
 }
 
@@ -94,7 +69,7 @@ static struct late_list *load(const char *rel, size_t length, struct place place
     struct late_list *list = known(place);
     if (!list && (list = calloc(1, sizeof *list + strlen(path) + 1))) {
         list->place = place;
-        strcpy(list->path, path);
+        list->path = strcpy((char *) (list + 1), path);
         if (open_list(list) == 0) {
             list->next = lists;
             __atomic_store_n(&lists, list, __ATOMIC_RELEASE);
@@ -121,7 +96,8 @@ static int find_list(const char *rel, struct late_list **list, const char **name
     size_t length = place_of(rel, &place);
     if (length == 0) return 0;
     *name = rel + length + strspn(rel + length, "/");
-    if ((*list = known(place))) return 1;
+    struct copy *copy = copy_at(place);
+    if ((*list = copy ? &copy->list : known(place))) return 1;
     int ready = database_ready(rel, length, place);
     if (ready <= 0) return ready;
     return (*list = load(rel, length, place)) ? 2 : -1;
@@ -141,13 +117,24 @@ int late_directory(const char *rel, const struct late_list **list)
 
 static const char *const fork_names[] = {"", "_fsm", "_vm", "_init"};
 
+bool parse_file_name(const char *name, uint32_t *rel, uint32_t *fork, uint32_t *segment)
+{
+    char *end;
+    if (*name < '1' || *name > '9') return false;
+    unsigned long number = strtoul(name, &end, 10);
+    size_t length = strcspn(end, ".");
+    for (*fork = 0; strlen(fork_names[*fork]) != length || memcmp(end, fork_names[*fork], length) != 0;)
+        if (++*fork == sizeof fork_names / sizeof fork_names[0]) return false;
+    end += length;
+    *rel = (uint32_t) number;
+    *segment = *end == '.' && end[1] >= '1' && end[1] <= '9' ? (uint32_t) strtoul(end + 1, &end, 10) : 0;
+    return *end == '\0' && number <= UINT32_MAX;
+}
+
 size_t late_named(const struct late_list *list, const char *name)
 {
-    uint32_t rel, fork = 0;
-    int end = 0;
-    if (*name < '1' || *name > '9' || sscanf(name, "%u%n", &rel, &end) != 1) return SIZE_MAX;
-    while (strcmp(name + end, fork_names[fork]) != 0)
-        if (++fork == sizeof fork_names / sizeof fork_names[0]) return SIZE_MAX;
+    uint32_t rel, fork, segment;
+    if (!parse_file_name(name, &rel, &fork, &segment) || segment > 0) return SIZE_MAX;
     size_t low = 0, high = list->contents->count;
     while (low < high) {
         size_t middle = (low + high) / 2;
@@ -169,12 +156,13 @@ uint32_t late_segments(const struct late_list *list, size_t i)
 
 void late_name(const struct late_list *list, size_t i, char *out, size_t size)
 {
-    snprintf(out, size, "%u%s", list->contents->files[i].rel, fork_names[list->contents->files[i].fork]);
+    /* The list of a copy may have been freed, and its memory used again. */
+    snprintf(out, size, "%u%s", list->contents->files[i].rel, fork_names[list->contents->files[i].fork % 4]);
 }
 
 bool late_waits(const struct late_list *list, size_t i)
 {
-    return __atomic_load_n(&list->states[i], __ATOMIC_ACQUIRE) == WAITING;
+    return __atomic_load_n(&list->states[i], __ATOMIC_ACQUIRE) == FILE_WAITS;
 }
 
 /* ---- states ---- */
@@ -207,7 +195,7 @@ static int lock_state(const struct late_list *list, size_t i)
 
 static int set_done(int lock_fd, const struct late_list *list, size_t i)
 {
-    uint8_t done = DONE;
+    uint8_t done = FILE_DONE;
     __atomic_thread_fence(__ATOMIC_RELEASE); /* states are read without the lock */
     return real.pwrite(lock_fd, &done, 1, state_at(list, i)) == 1 ? 0 : -1;
 }
@@ -224,7 +212,8 @@ int late_lengths(const char *rel, struct first_lengths *first)
     const char *name;
     struct late_list *list;
     int found = find_list(rel, &list, &name);
-    if (found <= 0) return found;
+    /* A copy's file gets its entry when it is created. */
+    if (found <= 0 || !list->path) return found < 0 ? -1 : 0;
     size_t length = strcspn(name, ".");
     snprintf(fork, sizeof fork, "%.*s", (int) length, name);
     unsigned long segment = name[length] ? strtoul(name + length + 1, NULL, 10) : 0;
@@ -256,6 +245,53 @@ static int make_file(const struct late_file *file, const char *rel)
     return real.rename(fresh, data);
 }
 
+static int make_copied_file(const struct late_file *file, const char *rel)
+{
+    if (make_file(file, rel) < 0) return -1;
+    expected_made(rel, lengths_of(rel, file->nblocks));
+    return 0;
+}
+
+int make_copied_fork(const char *directory, const struct late_file *fork)
+{
+    char rel[PATH_MAX];
+    struct late_file segment = *fork;
+    for (uint32_t left = fork->nblocks, number = 0; number == 0 || left > 0;
+         left -= segment.nblocks, number++) {
+        segment.nblocks = left < SEGMENT_BLOCKS ? left : SEGMENT_BLOCKS;
+        snprintf(rel, sizeof rel, number > 0 ? "%s/%u%s.%u" : "%s/%u%s", directory, fork->rel,
+                 fork_names[fork->fork], number);
+        if (make_copied_file(&segment, rel) < 0) return -1;
+    }
+    return 0;
+}
+
+/*
+ * Marks a copy's file as done, after creating it if `makes`. Returns 1 if it was waiting, 0 if not, and -1
+ * with errno.
+ */
+static int end_waiting(struct late_list *list, size_t i, const char *rel, bool makes)
+{
+    struct place place;
+    place_of(rel, &place);
+    if (!copy_lock(list, place)) return 0;
+    int result = !late_waits(list, i)                                            ? 0
+                 : makes && make_copied_file(&list->contents->files[i], rel) < 0 ? -1
+                                                                                 : 1;
+    if (result > 0) __atomic_store_n(&list->states[i], FILE_DONE, __ATOMIC_RELEASE);
+    copy_unlock(list);
+    return result;
+}
+
+void late_drop_waiting(const char *directory)
+{
+    struct place place;
+    struct copy *copy = place_of(directory, &place) > 0 ? copy_at(place) : NULL;
+    if (!copy || !copy_lock(&copy->list, place)) return;
+    memset(copy->list.states, FILE_DONE, late_count(&copy->list));
+    copy_unlock(&copy->list);
+}
+
 /*
  * If an earlier run has left this file, lets the agent adopt or discard it. No process may create or drop the
  * file before that, because the agent takes no lock. Returns 0, or -1 with errno.
@@ -273,6 +309,19 @@ static int offer_kept(const struct late_file *file, const char *rel)
     return -1;
 }
 
+/* Creates a file of the start's list, unless another process has. Returns 0, or -1 with errno. */
+static int make_listed(const struct late_list *list, size_t i, const char *rel)
+{
+    int lock_fd = lock_state(list, i);
+    if (lock_fd < 0) return -1;
+    bool is_made = !late_waits(list, i) ||
+                   (make_file(&list->contents->files[i], rel) == 0 && set_done(lock_fd, list, i) == 0);
+    int saved = errno;
+    real.close(lock_fd);
+    errno = saved;
+    return is_made ? 0 : -1;
+}
+
 int late_make(const char *rel)
 {
     const char *name;
@@ -285,19 +334,13 @@ int late_make(const char *rel)
         return found == 2; /* the directory did not exist when the path was looked up */
     }
     if (!late_waits(list, i)) return 1;
-    if (offer_kept(&list->contents->files[i], rel) < 0) return -1;
-    int lock_fd = lock_state(list, i);
-    int result = lock_fd < 0 || (late_waits(list, i) && (make_file(&list->contents->files[i], rel) < 0 ||
-                                                         set_done(lock_fd, list, i) < 0))
-                     ? -1
-                     : 1;
+    if (list->path && offer_kept(&list->contents->files[i], rel) < 0) return -1;
+    if (list->path ? make_listed(list, i, rel) == 0 : end_waiting(list, i, rel, true) >= 0) return 1;
     saved = errno;
-    if (result < 0)
-        complain("%s: could not create this file, whose blocks are in storage: %s", rel, strerror(saved));
-    if (lock_fd >= 0) real.close(lock_fd);
+    complain("%s: could not create this file, whose blocks are in storage: %s", rel, strerror(saved));
     errno = saved;
     /* PostgreSQL would believe "not found". */
-    return result < 0 ? lost_if_gone(rel) : result;
+    return lost_if_gone(rel);
 }
 
 int late_drop(const char *rel)
@@ -308,6 +351,7 @@ int late_drop(const char *rel)
     if (found <= 0) return found;
     size_t i = late_named(list, name);
     if (i == SIZE_MAX || !late_waits(list, i)) return 0;
+    if (!list->path) return end_waiting(list, i, rel, false);
     if (offer_kept(&list->contents->files[i], rel) < 0) return -1;
     int lock_fd = lock_state(list, i);
     if (lock_fd < 0) return -1;

@@ -2,7 +2,7 @@
  * Relation files that are created on first use. A database's directory starts with only a list of them
  * (files.ts), and a process that asks for one finds it as if it had always existed. Forks with several
  * segments, and unlogged relations, are listed as created already. The directory itself is created lazily too
- * (databases.h).
+ * (databases.h). A database that this run has copied has such a list too (copy-table.h).
  */
 #ifndef OPENAURORA_PAGEIN_LATE_H
 #define OPENAURORA_PAGEIN_LATE_H
@@ -13,6 +13,7 @@
 #include <sys/stat.h>
 
 #include "expected.h"
+#include "late-list.h"
 
 #pragma GCC visibility push(hidden)
 
@@ -34,8 +35,15 @@ int late_stat(const char *rel, struct stat *st);
 /* Finds the lengths with which a file began the run. Returns 1, 0 if it is not listed, or -1 with errno. */
 int late_lengths(const char *rel, struct first_lengths *first);
 
-/* The list of one directory. It is never moved or freed. */
-struct late_list;
+/* Call this before removing all files of a directory. If it is a copy's, those that wait are gone at once. */
+void late_drop_waiting(const char *directory);
+
+/* Creates all segments of a copy's fork that is on no list. Returns 0, or -1 with errno. */
+int make_copied_fork(const char *directory, const struct late_file *fork);
+
+/* False unless this is the name of a permanent or unlogged relation's file. */
+bool parse_file_name(const char *name, uint32_t *rel, uint32_t *fork, uint32_t *segment);
+
 /*
  * Ensures that the directory with this relative path exists, and finds its list (NULL if it has none).
  * Returns 0, or -1 with errno.

@@ -97,31 +97,38 @@ static int map_of(const struct loan *loan, const char *rel)
     return fd;
 }
 
+bool find_unchanged(int map_fd, uint64_t point, struct range r, bool *wanted, struct stamp *stamps)
+{
+    uint8_t marks[RUN_MAX];
+    uint32_t count = r.end - r.first;
+    if (real.pread(map_fd, marks, count, r.first) != count) return false;
+    __atomic_thread_fence(__ATOMIC_ACQUIRE); /* a stamp from before the mark may be an outdated page's */
+    ssize_t size = real.pread(map_fd, stamps, count * sizeof *stamps, STAMP_AT(r.first));
+    __atomic_thread_fence(__ATOMIC_ACQUIRE);
+    for (uint32_t i = 0; i < count; i++) {
+        if (size < (ssize_t) ((i + 1) * sizeof *stamps)) wanted[i] = false;
+        else if (marks[i] == REMOTE) wanted[i] = false;
+        else if (stamps[i].lsn <= STAMP_FETCHED) wanted[i] = false;
+        else if (stamps[i].lsn > point) wanted[i] = false;
+    }
+    return true;
+}
+
 /* Sets `is_offered` and `stamps`, and returns whether the lender seems to have any wanted block. */
 static bool find_offered(const struct loan *loan, const char *rel, struct block_range file, struct range r,
                          const bool *wanted, bool *is_offered, struct stamp *stamps)
 {
-    uint8_t marks[RUN_MAX];
     uint32_t count = r.end - r.first;
     if (is_excluded(loan, (struct block_range){.database = file.database})) return false;
     int fd = map_of(loan, rel);
-    if (fd < 0 || real.pread(fd, marks, count, r.first) != count) return false;
-    __atomic_thread_fence(__ATOMIC_ACQUIRE); /* a stamp from before the mark may be an outdated page's */
-    ssize_t size = real.pread(fd, stamps, count * sizeof *stamps, STAMP_AT(r.first));
-    __atomic_thread_fence(__ATOMIC_ACQUIRE);
-    bool has_any = false;
+    memcpy(is_offered, wanted, count);
+    if (fd < 0 || !find_unchanged(fd, loan->point, r, is_offered, stamps)) return false;
     for (uint32_t i = 0; i < count; i++) {
         struct block_range block = file;
         block.first = block.last = file.first + r.first + i;
-        is_offered[i] = false;
-        if (!wanted[i] || size < (ssize_t) ((i + 1) * sizeof *stamps)) continue;
-        if (marks[i] == REMOTE) continue;
-        if (stamps[i].lsn <= STAMP_FETCHED) continue;
-        if (stamps[i].lsn > loan->point) continue;
-        if (is_excluded(loan, block)) continue;
-        has_any = is_offered[i] = true;
+        if (is_offered[i] && is_excluded(loan, block)) is_offered[i] = false;
     }
-    return has_any;
+    return memchr(is_offered, true, count) != NULL;
 }
 
 /* Reads the offered pages, and withdraws those that it cannot read. */

@@ -7,6 +7,7 @@
 
 #include <stdbool.h>
 
+#include "../cache/stamps.h"
 #include "../layers.h"
 
 #pragma GCC visibility push(hidden)
@@ -16,6 +17,12 @@ void loans_join(void);
 
 /* Takes the daemon's newest loans. Returns whether they are others than before. */
 bool loans_refresh(void);
+
+/*
+ * Reads the stamps of the blocks `r` from another file's map, and clears the places in `wanted` of those that
+ * are absent there, or may depend on WAL after `point`. False if the map cannot be read.
+ */
+bool find_unchanged(int map_fd, uint64_t point, struct range r, bool *wanted, struct stamp *stamps);
 
 /*
  * Reads those of the blocks `r`, at most RUN_MAX, that are `wanted` and that a lender has as of the branch

@@ -16,8 +16,6 @@
 #include "walgate.h"
 
 #define IO_ERROR "58030"
-#define INIT_FORK 3
-#define READ_NORMAL 0
 
 /* The init forks that this transaction has created. */
 static struct made {

@@ -60,7 +60,10 @@ export class CopySweeps {
       const readers = pointsBySource.get(placeName(copy.target)) ?? points;
       if (horizon < droppedAt || readers.some((point) => at <= point && point < droppedAt)) {
         const source = placeName(copy.source);
-        pointsBySource.set(source, [...(pointsBySource.get(source) ?? points), copy.from].sort((a, b) => b - a));
+        pointsBySource.set(
+          source,
+          [...(pointsBySource.get(source) ?? points), copy.from].sort((a, b) => b - a),
+        );
         if (droppedAt === NEWEST && at <= horizon) this.existing.unshift(copy);
       } else {
         parts.copies.remove(this.pass.batch, copy);
@@ -110,7 +113,8 @@ export class CopySweeps {
     const isChanged = parts.db.keys(key.setBlock(first).newest(NEWEST), after, 1).length > 0;
     const isReadAt = ({ at, version }: (typeof seen)[number], blkno: number): boolean =>
       oldestVisible(version, blkno) <= copy.at &&
-      (!isChanged || parts.uncached.forChildren.versions(key.setBlock(blkno), at, copy.at).at(-1)?.lsn === copy.at);
+      (!isChanged ||
+        parts.uncached.forChildren.versions(key.setBlock(blkno), at, copy.at).at(-1)?.lsn === copy.at);
     // An image that only a point reads must be visited, so that it goes with that point.
     if (readers.length > 1) {
       const changes = new ChangeList(ENTRY_BYTES);

@@ -75,7 +75,12 @@ export class GarbageCollector {
       stepKeys: () => this.stepKeys,
     };
     const copies = (this.copies = new CopySweeps(pass, this.freeBytes));
-    this.sweeps = [copies.first, new RowSweep(pass, controlStates()), new ListedSweep(pass), new HeldSweep(pass)];
+    this.sweeps = [
+      copies.first,
+      new RowSweep(pass, controlStates()),
+      new ListedSweep(pass),
+      new HeldSweep(pass),
+    ];
     if (unlistedLsn > 0 && unlistedLsn <= pass.horizon) this.sweeps.push(new WholeSweep(this.store, pass));
     this.sweeps.push(copies.last);
   }

@@ -187,7 +187,8 @@ export class PageScrub {
     }
     if (image.version > 0) batch.put(key.set(image.version, Kind.coalesced), image.image);
     // Without a base version here, reads would fall through to the parent's or the source's page, which is also wrong.
-    else if (origin.inherits(oldest) || copied.sourceOf(key, oldest, at)) batch.put(key.set(lsn(Math.max(oldest, 1)), Kind.zero), EMPTY_VALUE);
+    else if (origin.inherits(oldest) || copied.sourceOf(key, oldest, at))
+      batch.put(key.set(lsn(Math.max(oldest, 1)), Kind.zero), EMPTY_VALUE);
     names?.options.pool.discard();
     batch.write(true);
     cache.dropRepaired(key.name());

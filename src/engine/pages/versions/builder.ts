@@ -18,7 +18,17 @@ import { RowReplay } from './row-replay.js';
 import { RowMemory } from '../rocksdb/row-memory.js';
 import { goneError } from '../rows/header.js';
 import type { Holdings } from '../rows/holdings.js';
-import { KeySpace, Kind, OLDEST, PageVersionKey, REL_PREFIX, versionKind, versionLsn, versionPageno, type VersionedKey } from '../rows/keys.js';
+import {
+  KeySpace,
+  Kind,
+  OLDEST,
+  PageVersionKey,
+  REL_PREFIX,
+  versionKind,
+  versionLsn,
+  versionPageno,
+  type VersionedKey,
+} from '../rows/keys.js';
 import type { Rocks, Rows } from '../rows/rocks.js';
 import type { Unfetched } from '../rows/unfetched.js';
 import { newestInRow, runEnd, ZERO_PAGE } from '../rows/values.js';
@@ -166,7 +176,9 @@ export class PageBuilder implements PageSource {
     }
     if (isInherited) {
       const ahead = bulk?.rows ?? null;
-      const inherited = source ? this.copied(source, page, ahead) : this.inherited(key, target, oldest, page, ahead);
+      const inherited = source
+        ? this.copied(source, page, ahead)
+        : this.inherited(key, target, oldest, page, ahead);
       if (rows.length === 0) {
         if (inherited.version === NO_VERSION) return NEVER_WRITTEN;
         newest = inherited.version;
@@ -219,7 +231,11 @@ export class PageBuilder implements PageSource {
   }
 
   /** Writes the page of a deferred copy's source over `page`, which is zeros. */
-  private copied({ copy, key, target, oldest }: SourcePage, page: Buffer, ahead: ChainReader | null): BuiltPage {
+  private copied(
+    { copy, key, target, oldest }: SourcePage,
+    page: Buffer,
+    ahead: ChainReader | null,
+  ): BuiltPage {
     const { sources } = this;
     if (ahead && !ahead.parent) {
       const last = new PageVersionKey().setPage(target, target.fork, versionPageno(ahead.end));

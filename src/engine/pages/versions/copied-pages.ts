@@ -16,7 +16,12 @@ export interface SourcePage {
 
 export class CopiedPages {
   /** The source's fork that was last looked up. It never changes. */
-  private last: { copy: DeferredCopy; relNumber: number; fork: number; version: ForkVersion | undefined } | null = null;
+  private last: {
+    copy: DeferredCopy;
+    relNumber: number;
+    fork: number;
+    version: ForkVersion | undefined;
+  } | null = null;
 
   constructor(
     private readonly copies: DeferredCopies,
@@ -34,7 +39,12 @@ export class CopiedPages {
     if (!this.covers(copy, target)) return null;
     let { last } = this;
     if (last?.copy !== copy || last.relNumber !== relNumber || last.fork !== fork)
-      last = this.last = { copy, relNumber, fork, version: this.forks.rowAt(target, fork, copy.from)?.version };
+      last = this.last = {
+        copy,
+        relNumber,
+        fork,
+        version: this.forks.rowAt(target, fork, copy.from)?.version,
+      };
     if (!last.version?.exists || target.blkno >= last.version.nblocks) return null;
     const key = new PageVersionKey().setPage(target, fork, target.blkno);
     return { copy, key, target, oldest: oldestVisible(last.version, target.blkno) };
