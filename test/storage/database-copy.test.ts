@@ -1,4 +1,4 @@
-// CREATE DATABASE ... STRATEGY file_copy is one record and as many pages as the source has: nodes acknowledge
+// A copy at the end of a long chain of copies is one record and as many pages as the source has: nodes acknowledge
 // WAL while they copy them, garbage collection finds nothing to remove, and a node that is killed in the
 // middle ends with the same pages.
 import assert from 'node:assert/strict';
@@ -13,10 +13,13 @@ import { THOROUGH } from '../helpers/thorough.js';
 const WORKLOAD = [
   'CREATE TABLE t (id int, t text)',
   "INSERT INTO t SELECT g, repeat('text ' || g, 200) FROM generate_series(1, 20000) g",
+  ...['postgres', 'c1', 'c2', 'c3'].map(
+    (source, i) => `CREATE DATABASE c${i + 1} TEMPLATE ${source} STRATEGY file_copy`,
+  ),
   // The copy comes to where a database has been: its files have the same names.
-  'CREATE DATABASE twin OID 50000 TEMPLATE postgres STRATEGY file_copy',
+  'CREATE DATABASE twin OID 50000 TEMPLATE c4 STRATEGY file_copy',
   'DROP DATABASE twin',
-  'CREATE DATABASE twin OID 50000 TEMPLATE postgres STRATEGY file_copy',
+  'CREATE DATABASE twin OID 50000 TEMPLATE c4 STRATEGY file_copy',
   'CREATE TABLE later AS SELECT g FROM generate_series(1, 3000) g',
 ];
 /** Garbage collection that restarts as soon as it has ended. */
@@ -54,7 +57,7 @@ describe('storage: the copy of a database', function () {
 
   it('lets commits through, and survives the death of a node', async () => {
     const { recordEnds, end, files, relations } = volume.recording;
-    const [first, second] = copies() as [Lsn, Lsn];
+    const [first, second] = copies().slice(-2) as [Lsn, Lsn];
     const copying = [await volume.client('n1'), await volume.client('n2')];
     writer.write(first);
     await writer.committed(first);

@@ -1,6 +1,6 @@
 /**
- * A database copied file by file: in steps, with a crash after
- * any of them, and in place of one that was there before.
+ * A copy of a database that is not deferred: in steps, with a crash after any of them, and in place of one that was there
+ * before.
  */
 import assert from 'node:assert/strict';
 import type { Lsn } from '../../../src/engine/lsn.js';
@@ -40,6 +40,7 @@ describe('the copy of a database in the page store', function () {
   async function emptyVolume(name: string): Promise<PageStore> {
     const store = await directory.store(name);
     importNothing(store);
+    store.parts.copies.depthMax = 0;
     return store;
   }
 
@@ -109,6 +110,8 @@ describe('the copy of a database in the page store', function () {
       await directory.close(store);
 
       const again = await directory.store(name);
+      // Pages of the interrupted copy are left over, whichever way it is made now.
+      again.parts.copies.depthMax = crashAfter % 2;
       same(again, again.appliedLsn);
       const vacuum = new GarbageCollector(again);
       vacuum.begin(again.appliedLsn);

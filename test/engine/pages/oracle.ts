@@ -1,6 +1,6 @@
 /**
  * What the model tests have in common: volumes with random histories, each with a store that has ingested all of its
- * WAL and forgets nothing, and the choice of seeds and policies.
+ * WAL, defers no copy and forgets nothing, and the choice of seeds and policies.
  */
 import type { Lsn } from '../../../src/engine/lsn.js';
 import { Ingester } from '../../../src/engine/pages/ingest.js';
@@ -68,6 +68,7 @@ export class Oracle {
     historyOf: (log: WrittenLog) => RandomHistory,
   ) {
     importNothing(whole);
+    whole.parts.copies.depthMax = 0;
     const ingester = new Ingester(whole, { secret: null });
     if (records.length > 0) ingester.ingestBatch(records);
     this.at = whole.appliedLsn;

@@ -33,6 +33,8 @@ const CACHED_PLACES_MAX = 1024;
 export const placeName = ({ spcOid, dbOid }: DatabaseEntry): string => `${spcOid}/${dbOid}`;
 
 export class DeferredCopies {
+  /** A read passes through at most this many copies. The next copy in a chain gets its pages at once. */
+  depthMax = 4;
   /** Counts the rows that were removed. Each leaves work for garbage collection. */
   removals = 0;
   /** The stored rows of some places. Most places have none, and are asked for at each page that a branch inherits. */

@@ -30,8 +30,6 @@ const FEW_DROPS_BYTES = 12 * FEW_FORKS;
 const FORKS_PER_STEP = 64;
 /** The limit of a batch, in rows: 4 MiB of pages. */
 const ROWS_PER_WRITE = 512;
-/** A read of a deferred copy passes through at most this many. The next copy in a chain gets its pages at once. */
-const DEPTH_MAX = 4;
 const FORKS = Object.values(ForkNumber);
 
 /** Whether the record may be a long one. It is then of a database, or larger than a WAL page. */
@@ -152,7 +150,7 @@ export class LongRecord {
     const forks = yield* parts.relations.ofDatabaseInSteps(applied, source);
     const { spcOid, dbOid } = target;
     const depth = (parts.copies.current(source)?.depth ?? 0) + 1;
-    const isDeferred = depth <= DEPTH_MAX && mayDefer(parts);
+    const isDeferred = depth <= parts.copies.depthMax && mayDefer(parts);
     const places = { target: { spcOid, dbOid }, source: { spcOid: source.spcOid, dbOid: source.dbOid } };
     if (isDeferred) this.deferred.push({ ...places, from: applied, at, depth });
     for (const from of forks) {
