@@ -31,6 +31,7 @@ const LONG = [
   'e2e/branch-operations', // e2e/branches, e2e/killed-reset
   'e2e/chaos', // e2e/faults, e2e/failover-network
   'e2e/custom-rmgr', // compute/custom-rmgr
+  'e2e/database-copies', // e2e/create-database, engine/pages/copies-model
   'e2e/dead-entries', // e2e/changes-without-wal
   'e2e/disk-cache', // compute/pagein-cache, e2e/disk-is-a-cache
   'e2e/failover-blackout', // sim/failover, e2e/failover, e2e/faults

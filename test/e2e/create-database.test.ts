@@ -50,6 +50,22 @@ describe('e2e: databases are copied', function () {
     }
   });
 
+  it('as the template was, whatever becomes of it, with exact sequences and unlogged rows', async () => {
+    await cluster.sql('create database pattern');
+    await cluster.sql(
+      `create table logged (id serial, n int); create unlogged table unlogged (id serial, n int);
+       insert into logged (n) values (1); insert into unlogged (n) values (1)`,
+      'pattern',
+    );
+    const add = `with a as (insert into logged (n) values (2) returning id), b as (insert into unlogged (n) values (2) returning id)
+      select a.id + b.id + (select sum(n)::int from (table logged union all table unlogged) both_tables) total from a, b`;
+    for (const name of ['early', 'late']) await cluster.sql(`create database ${name} template pattern`);
+    await cluster.sql('update logged set n = 100; update unlogged set n = 100; checkpoint', 'pattern');
+    assert.deepEqual(await cluster.sql(add, 'early'), [{ total: 6 }]);
+    await cluster.sql('drop database pattern');
+    assert.deepEqual(await cluster.sql(add, 'late'), [{ total: 6 }]);
+  });
+
   it('for replicas and for the next compute', async () => {
     const digest = async (run: (sql: string) => Promise<unknown>): Promise<unknown> =>
       run('select count(*)::int n, sum(hashtext(name))::text h from item');

@@ -21,9 +21,11 @@ const TABLES = ['a', 'b', 'u'] as const;
 const tableOf = (name: string): string =>
   `create ${name === 'u' ? 'unlogged' : ''} table ${name} (id serial primary key, n int, t text); create index on ${name} (n)`;
 const CHANGES: readonly ((table: string, n: number) => string)[] = [
-  (table, n) => `insert into ${table} (n, t) select g, repeat(md5(g::text), 9) from generate_series(1, ${9 * n}) g`,
+  (table, n) =>
+    `insert into ${table} (n, t) select g, repeat(md5(g::text), 9) from generate_series(1, ${9 * n}) g`,
   (table, n) => `insert into ${table} (n, t) values (${n}, 'one')`,
-  (table, n) => `insert into ${table} (n, t) select ${n}, string_agg(md5(g::text), '') from generate_series(1, 999) g`,
+  (table, n) =>
+    `insert into ${table} (n, t) select ${n}, string_agg(md5(g::text), '') from generate_series(1, 999) g`,
   (table, n) => `update ${table} set n = n + ${n} where id % 7 = ${n % 7}`,
   (table, n) => `delete from ${table} where id > ${3 * n}`,
   (table, n) => `begin; update ${table} set n = ${n}; rollback`,
@@ -36,9 +38,11 @@ const CHANGES: readonly ((table: string, n: number) => string)[] = [
 ];
 /** The count by the index relies on the visibility map. */
 const contentsOf = (tables: readonly string[]): string =>
-  `set enable_seqscan = off; set enable_bitmapscan = off; set jit = off; ${tables
+  `set enable_seqscan = off; set enable_bitmapscan = off; set jit = off; set max_parallel_workers_per_gather = 0; ${tables
     .map(
-      (table) => `select count(*), md5(string_agg(r::text, '' order by id)), (select count(n) from ${table} where n > 0)
+      (
+        table,
+      ) => `select count(*), md5(string_agg(r::text, '' order by id)), (select count(n) from ${table} where n > 0)
         from ${table} r`,
     )
     .join(' union all ')}`;
@@ -53,7 +57,10 @@ for (const seed of seedsOf('0', '0-5'))
     this.timeout(900_000);
     const isSpread = seed % 3 === 2;
     const settings = {
-      AURORA_STORAGE_SETTINGS: JSON.stringify({ ...SHORT_HISTORY, retention: { timeMs: 3000, leaseMs: 3000 } }),
+      AURORA_STORAGE_SETTINGS: JSON.stringify({
+        ...SHORT_HISTORY,
+        retention: { timeMs: 3000, leaseMs: 3000 },
+      }),
       // Every other history evicts blocks.
       ...(seed % 2 === 1 && { AURORA_COMPUTE_SETTINGS: JSON.stringify({ cacheBytes: 16 << 20 }) }),
     };
@@ -64,8 +71,14 @@ for (const seed of seedsOf('0', '0-5'))
     let computes: Computes;
 
     before(async () => {
-      const options = { hasTemplates: true, storageNodes: isSpread ? 4 : 1, isSpread };
-      [cluster, plain] = await Promise.all([configured(() => TestCluster.start(options)), startPlainPostgres()]);
+      const options = {
+        hasTemplates: true,
+        ...(isSpread ? { storageNodes: 4, copies: 3 } : { storageNodes: 1 }),
+      };
+      [cluster, plain] = await Promise.all([
+        configured(() => TestCluster.start(options)),
+        startPlainPostgres(),
+      ]);
       computes = new Computes(cluster);
     });
     after(async () => {
@@ -93,7 +106,11 @@ for (const seed of seedsOf('0', '0-5'))
         const client = await computes.client('reader', database);
         const results = (await client.query(LOGGED)) as unknown as pg.QueryResult[];
         await Promise.all([primary, reader, client].map((one) => one.end()));
-        assert.deepEqual(results.at(-1)!.rows, await plain.sql(LOGGED, database), `${database} on the replica`);
+        assert.deepEqual(
+          results.at(-1)!.rows,
+          await plain.sql(LOGGED, database),
+          `${database} on the replica`,
+        );
       };
       const crash = async (losesDisk: boolean): Promise<void> => {
         done.push(`the compute crashes${losesDisk ? ', and loses its disk' : ''}`);

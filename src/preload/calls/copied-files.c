@@ -51,7 +51,7 @@ static bool read_first_page(const char *path, uint8_t *page)
 /* NULL unless this is the page of a sequence whose value in the WAL is ahead. */
 static uint8_t *log_count_of(uint8_t *page)
 {
-    if (!page_is_sequence(page) || item_offset(page, 1) > BLOCK_SIZE - 64) return NULL;
+    if (!page_is_sequence(page) || item_offset(page, 1) + T_HOFF >= BLOCK_SIZE) return NULL;
     uint8_t *row = page + item_offset(page, 1), *count = row + row[T_HOFF] + LOG_COUNT_AT;
     return count + 8 <= page + BLOCK_SIZE && (u32_at(count) | u32_at(count + 4)) != 0 ? count : NULL;
 }
