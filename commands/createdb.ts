@@ -3,7 +3,7 @@ import pg from 'pg';
 import { clientFlags, connectForDatabase, quoteName } from '../src/cli/flags/client-flags.js';
 import { AuroraCommand } from '../src/cli/command.js';
 import { DbError } from '../src/base/errors.js';
-import { runSql } from '../src/cluster/computes/run-sql.js';
+import { printNotices, runSql } from '../src/cluster/computes/run-sql.js';
 
 const { escapeLiteral } = pg;
 
@@ -70,6 +70,7 @@ export default class Createdb extends AuroraCommand {
     const { args, flags } = await this.parse(Createdb);
     const name = args.dbname ?? process.env['PGDATABASE'] ?? process.env['PGUSER'] ?? flags.username;
     const client = await connectForDatabase(flags, name, 'createdb');
+    printNotices(client, this.printNotice);
     try {
       const dbname = await quoteName(client, name ?? client.user ?? 'postgres');
       if (flags.encoding !== undefined) await checkEncoding(client, flags.encoding);

@@ -202,7 +202,9 @@ function keepingUnlogged({ ready, say }: Work, dropsUnlogged: boolean): OnCopy {
       });
     });
     if (kept.length > 0)
-      say(`note: unlogged tables have no history, and keep the rows that they have now, but none that are written from now on: ${kept.join(', ')}`);
+      say(
+        `note: unlogged tables have no history, and keep the rows that they have now, but none that are written from now on: ${kept.join(', ')}`,
+      );
   };
 }
 

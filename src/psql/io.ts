@@ -6,6 +6,7 @@ import path from 'node:path';
 import { PassThrough, type Readable, type Writable } from 'node:stream';
 import { drained } from '../pgwire/drained.js';
 import { bytesOf, encodeText } from '../pgwire/text/text.js';
+import { hasErrno } from '../base/errors.js';
 
 export interface PsqlIo {
   stdin: Readable;
@@ -182,17 +183,19 @@ export function runShell(command: string | null, io: PsqlIo): Promise<ShellStatu
   return childStatus(child, io);
 }
 
-/** Output of a command and how it ended; standard error is shared. */
-export function captureShell(command: string, io: PsqlIo): { output: Buffer; status: ShellStatus } {
+export const CAPTURED_BYTES_MAX = 256 * 1024 * 1024;
+
+/** Output of a command, or null if it is too long, and how it ended; standard error is shared. */
+export function captureShell(command: string, io: PsqlIo): { output: Buffer | null; status: ShellStatus } {
   const child = spawnSync('/bin/sh', ['-c', shellCommand(command)], {
     argv0: 'sh',
     stdio: [io.isProcess ? 'inherit' : 'ignore', 'pipe', io.isProcess ? 'inherit' : 'pipe'],
     env: io.env,
-    maxBuffer: 1024 * 1024 * 1024,
+    maxBuffer: CAPTURED_BYTES_MAX,
   });
   if (!io.isProcess && child.stderr) io.stderr.write(child.stderr);
   const status = child.status ?? (child.signal ? 128 + os.constants.signals[child.signal] : 127);
-  return { output: child.stdout ?? Buffer.alloc(0), status };
+  return { output: hasErrno(child.error, 'ENOBUFS') ? null : (child.stdout ?? Buffer.alloc(0)), status };
 }
 
 /** "child process exited with exit code 3" and the like, for commands that failed. */

@@ -1,7 +1,7 @@
 /** Variables, quoting and backquotes in psql's input, as the session fills them in. */
 import pg from 'pg';
 import type { ConditionalStack } from './conditional.js';
-import { captureShell } from './io.js';
+import { CAPTURED_BYTES_MAX, captureShell } from './io.js';
 import type { QuoteStyle, ScanHost } from './scan/input.js';
 import type { Session } from './session.js';
 
@@ -17,7 +17,9 @@ export function scanHost(session: Session, conditions: ConditionalStack): ScanHo
     backtick(command) {
       const { output, status } = captureShell(command, session.io);
       session.setShellResult(status);
-      return session.decode(output).replace(/\r?\n$/, '');
+      if (output) return session.decode(output).replace(/\r?\n$/, '');
+      session.error(`${command}: the output is longer than ${CAPTURED_BYTES_MAX >> 20} MiB`);
+      return '';
     },
     decode: (bytes) => session.decode(bytes),
     warn: (message) => session.warning(message),

@@ -43,6 +43,7 @@ function compute(name: string, more: Partial<ComputeReport> = {}): ComputeReport
     ...COMMON,
     name,
     role: 'primary',
+    ownFiles: [],
     postgresPid: 4_194_304,
     host: '192.168.100.101',
     port: 5432,

@@ -175,6 +175,13 @@ describe('over the lifecycle of a cluster,', function () {
     );
     await fails(1, /createdb: error: "latin" is not a valid encoding name/, 'createdb', '-E', 'latin', 'x');
     assert.equal(await ok('dropdb', '-e', '--if-exists', 'user'), 'DROP DATABASE IF EXISTS "user";\n');
+    await fails(
+      0,
+      /^NOTICE: {2}database "user" does not exist, skipping\n$/,
+      'dropdb',
+      '--if-exists',
+      'user',
+    );
   });
 
   it('inspect wal prints the live WAL, and the same from a node and from pg_wal', async () => {

@@ -139,8 +139,8 @@ describe('the earlier states of aurora dev', function () {
       ['truncate t; insert into t values (1)', 't: truncated, 1 inserted'],
       ['alter table t alter n type bigint', 'schema; t: truncated or rewritten'],
       [
-        'update t set n = 2; alter table t alter n type int; delete from t',
-        'schema; t: truncated or rewritten, 1 updated, 1 deleted',
+        'update t set n = 2; alter table t alter n type int; update t set n = 3',
+        'schema; t: truncated or rewritten, 2 updated',
       ],
       [
         'create schema s; alter table t set schema s; update s.t set n = 2',

@@ -13,12 +13,24 @@ export async function runSql(
   try {
     await client.query(sql);
   } catch (err) {
-    const { severity, detail, hint } = err as pg.DatabaseError;
-    const lines = [
-      `${failure}: ${severity ? `${severity}:  ` : ''}${errorMessage(err)}`,
-      ...(detail ? [`DETAIL:  ${detail}`] : []),
-      ...(hint ? [`HINT:  ${hint}`] : []),
-    ];
-    throw new DbError('SQL_FAILED', lines.join('\n'), { cause: err });
+    throw new DbError('SQL_FAILED', `${failure}: ${inFull(errorMessage(err), err as pg.DatabaseError)}`, {
+      cause: err,
+    });
   }
+}
+
+/** Prints the server's notices and warnings, as libpq does. */
+export function printNotices(client: pg.Client, print: (text: string) => void): void {
+  client.on('notice', (notice) => print(inFull(notice.message ?? '', notice)));
+}
+
+function inFull(
+  message: string,
+  { severity, detail, hint }: Pick<pg.DatabaseError, 'severity' | 'detail' | 'hint'>,
+): string {
+  return [
+    `${severity ? `${severity}:  ` : ''}${message}`,
+    ...(detail ? [`DETAIL:  ${detail}`] : []),
+    ...(hint ? [`HINT:  ${hint}`] : []),
+  ].join('\n');
 }

@@ -104,23 +104,27 @@ export async function newEdits(
   if (files.length === 0) return null;
   const concernsAccess = await accessTest([edits.dataDir, volumeDir], settings);
   const ofAccess = files.map((file, i) => concernsAccess(file, stored[i]!));
-  if (ofAccess.includes(true))
-    for (const file of await noLongerNamed(edits.dataDir, volumeDir, settings))
-      if (!files.some(({ name }) => name === file.name)) {
-        files.push(file);
-        stored.push({ name: file.name, content: null });
-        ofAccess.push(true);
-      }
+  const kinds = new Set(
+    files.flatMap((file, i) => (ofAccess[i] || isOwn(edits.baseline, file) ? ofAccess[i]! : [])),
+  );
+  for (const file of kinds.size > 0 ? await noLongerNamed(edits.dataDir, volumeDir, settings) : []) {
+    const none = { name: file.name, content: null };
+    if (files.some(({ name }) => name === file.name) || !kinds.has(concernsAccess(file, none))) continue;
+    files.push(file);
+    stored.push(none);
+    ofAccess.push(concernsAccess(file, none));
+  }
   return { ...edits, files, stored, ofAccess };
 }
 
-/** The files that the edited rules name, and that the volume has let go, because its own rules do not. */
+/** The files that the edited settings name, and that the volume has let go, because its own settings do not. */
 async function noLongerNamed(dataDir: string, volumeDir: string, settings: Settings): Promise<Edit[]> {
-  const [edited, { looked }] = [await namedFiles(dataDir, settings), await namedFiles(volumeDir, settings)];
+  const [{ files }, { looked }] = [
+    await namedFiles(dataDir, settings),
+    await namedFiles(volumeDir, settings),
+  ];
   const isLetGo = (name: string): boolean => !looked.includes(name) && !looked.includes(path.dirname(name));
-  return edited.files.filter(
-    ({ name, content }) => content !== null && edited.ofAccess.includes(name) && isLetGo(name),
-  );
+  return files.filter(({ name, content }) => content !== null && isLetGo(name));
 }
 
 /** Returns the settings with the edits, or why they are refused. */

@@ -36,6 +36,7 @@ const ENVIRONMENT = {
   requirepeer: 'PGREQUIREPEER',
   gssencmode: 'PGGSSENCMODE',
   min_protocol_version: 'PGMINPROTOCOLVERSION',
+  max_protocol_version: 'PGMAXPROTOCOLVERSION',
 } as const;
 
 export type Keyword = keyof typeof ENVIRONMENT;

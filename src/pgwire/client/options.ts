@@ -141,6 +141,7 @@ function checkDemands(given: ConnectionParameters): void {
   // Version 3.2 has longer keys for cancel requests.
   if (choose(given, 'min_protocol_version', ['3.0', '3.2', 'latest']) !== '3.0')
     throw unsupported(given, 'min_protocol_version');
+  choose(given, 'max_protocol_version', ['3.0', '3.2', 'latest']);
   if (given.require_auth !== undefined) allowedMethods(given.require_auth);
 }
 

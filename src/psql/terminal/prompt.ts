@@ -35,7 +35,7 @@ export function renderPrompt(session: Session, kind: PromptKind, conditions?: Co
   for (const [, command, variable, octal, letter, plain] of template.matchAll(sequence)) {
     if (plain !== undefined) text += plain;
     else if (command !== undefined)
-      text += firstLine(session.decode(captureShell(command, session.io).output));
+      text += firstLine(session.decode(captureShell(command, session.io).output ?? Buffer.alloc(0)));
     else if (variable !== undefined) text += session.variables.get(variable) ?? '';
     else if (octal !== undefined) text += String.fromCharCode(parseInt(octal, 8));
     else text += escape(session, letter!, kind, conditions);
