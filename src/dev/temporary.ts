@@ -79,7 +79,9 @@ export async function temporaryCopy(
     await renameBranch(root, name, name + KEPT_SUFFIX);
     const until = localTime(expiresAt.toISOString().replace(/\.\d+/, ''));
     say(`the command has failed, so its database is kept until ${until}, or until "aurora dev prune"`);
-    say(`after a stop or a reboot, start it with: aurora start -D ${shellWord(copy.directory)}`);
+    say(
+      `after a stop or a reboot, start it with: aurora dev -- aurora start -D ${shellWord(copy.directory)}`,
+    );
     say(`connect to it with: aurora psql ${shellWord(url)}`);
   };
   const remove = async (hasFailed: boolean): Promise<void> => {
