@@ -198,7 +198,7 @@ function keepingUnlogged({ ready, say }: Work, dropsUnlogged: boolean): OnCopy {
     const kept = await carryUnlogged(ready.directory, made, say).catch((err: unknown) => {
       if (!isDbError(err, 'SQL_FAILED')) throw err;
       throw reworded(err, err.message, {
-        hint: 'Nothing has changed. To go on with empty unlogged tables, add --empty-unlogged.',
+        hint: 'Nothing has changed. To continue with empty unlogged tables, add --empty-unlogged.',
       });
     });
     if (kept.length > 0)

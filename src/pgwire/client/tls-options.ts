@@ -73,7 +73,7 @@ export function tlsOptions(
   if (!/^[\d.]+$|:/.test(host) && (given.sslsni || '1').startsWith('1')) own.servername = host;
   const verifies = mode === 'verify-ca' || mode === 'verify-full';
   if (given.sslrootcert === 'system') return { ...own, rejectUnauthorized: true }; // by the authorities that Node.js brings
-  // libpq would verify here too, but go on without TLS if that failed.
+  // libpq would verify here too, but continue without TLS if that failed.
   if (isOptional) return { ...own, rejectUnauthorized: false };
   const rootFile = given.sslrootcert || `${directory}/root.crt`;
   const root = read('root certificate', rootFile, given.sslrootcert);
@@ -105,7 +105,7 @@ function clientCertificate(given: ConnectionParameters, directory: string, isOpt
       passphrase: given.sslpassword,
     };
   } catch (err) {
-    // libpq goes on without a certificate as well, and even without TLS.
+    // libpq continues without a certificate as well, and even without TLS.
     if (isOptional && !given.sslcert && !given.sslkey) return {};
     throw err;
   }
