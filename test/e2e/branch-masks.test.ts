@@ -197,7 +197,10 @@ describe('a masked branch', function () {
     assert.equal((await branches.create('safe', { ...wanted, initSql, ifNotExists: true })).url, url);
 
     const child = { parent: 'safe', start: false };
-    await assert.rejects(branches.create('child', { ...child, password: true }), { hint: /--role/ });
+    const ofSuperuser = { ...child, password: true, database: 'postgres' };
+    await assert.rejects(branches.create('child', ofSuperuser), { hint: /--role/ });
+    const { role, database } = (await branches.create('heir', { ...child, password: true })).connection;
+    assert.deepEqual([role, database], ['app', 'shop']);
     const named = await branches.create('child', { ...child, password: true, role: cluster.superuser });
     assert.equal(named.connection.role, cluster.superuser);
     assert.equal((await branches.create('plain', child)).connection.role, 'app');
@@ -235,7 +238,7 @@ describe('a masked branch', function () {
       'masked',
     ]);
     await assert.rejects(query(open.url, 'select'), { code: '28P01' }, "the superuser's URL has ended");
-    for (const name of ['open', 'unowned', 'plain', 'child', 'safe']) await branches.delete(name);
+    for (const name of ['open', 'unowned', 'plain', 'child', 'heir', 'safe']) await branches.delete(name);
     await cluster.sql('drop database shop');
   });
 
