@@ -1,4 +1,4 @@
-// A copy at the end of a long chain of copies is one record and as many pages as the source has: nodes acknowledge
+// The copy that cuts a long chain of copies is one record and as many pages as the source has: nodes acknowledge
 // WAL while they copy them, garbage collection finds nothing to remove, and a node that is killed in the
 // middle ends with the same pages.
 import assert from 'node:assert/strict';
@@ -17,14 +17,13 @@ const WORKLOAD = [
     (source, i) => `CREATE DATABASE c${i + 1} TEMPLATE ${source} STRATEGY file_copy`,
   ),
   // The copy comes to where a database has been: its files have the same names.
-  'CREATE DATABASE twin OID 50000 TEMPLATE c4 STRATEGY file_copy',
+  'CREATE DATABASE twin OID 50000 TEMPLATE postgres STRATEGY file_copy',
   'DROP DATABASE twin',
   'CREATE DATABASE twin OID 50000 TEMPLATE c4 STRATEGY file_copy',
   'CREATE TABLE later AS SELECT g FROM generate_series(1, 3000) g',
 ];
-/** Garbage collection that restarts as soon as it has ended. */
+/** Garbage collection that restarts as soon as it has ended. The history stays, or it would cut the chain first. */
 const EAGER: Partial<StorageConfigInput> = {
-  retention: { timeMs: 1, bytes: 1, leaseMs: 1, peerMs: 1 },
   vacuum: { intervalMs: 5, passBytes: 1, passMs: 1, dutyPercent: 100 },
 };
 

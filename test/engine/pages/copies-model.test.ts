@@ -45,6 +45,7 @@ describe('deferred copies of databases, compared with copies that are written at
     let store = await directory.store(`store-${seed}`, optionsOf(seed));
     for (const one of [whole, store]) importNothing(one);
     whole.parts.copies.depthMax = 0;
+    if (seed % 2 === 1) store.parts.copies.depthMax = 2;
     const log = new WrittenLog(new Ingester(whole, { secret: null }));
     const databases = new Map([[rel.dbOid, new RandomHistory(log, chance, RELATIONS, seed % 4 === 3)]]);
     let ingester = new Ingester(store, { secret: null });
@@ -135,6 +136,22 @@ describe('deferred copies of databases, compared with copies that are written at
     for (const one of [whole, store]) await directory.close(one);
     return written;
   }
+
+  it('cut a long chain at the template, so that its further copies cost no page', async () => {
+    const store = await directory.store('chain');
+    importNothing(store);
+    const log = new WrittenLog(new Ingester(store, { secret: null }));
+    log.create(rel);
+    log.insert(rel, 0, 1, 'of the first template');
+    for (let dbOid = rel.dbOid; dbOid < rel.dbOid + 4; dbOid++)
+      log.copyDatabase(placeOf(dbOid), placeOf(dbOid + 1));
+    for (const dbOid of [71, 72, 73]) log.copyDatabase(placeOf(rel.dbOid + 4), placeOf(dbOid));
+    log.flush();
+    assert.equal(keysIn(store, KeySpace.page), 2);
+    assert.ok(
+      store.getPage({ ...rel, dbOid: 73, fork: 0, blkno: 0 }, store.appliedLsn).includes('first template'),
+    );
+  });
 
   it(`return the same pages, and leave nothing behind (${seeds.length} histories)`, async () => {
     let written = 0;

@@ -108,6 +108,8 @@ describe('stores that share pages, compared with full copies,', function () {
       while (this.volumes.length > 1) await this.drop(this.volumes.at(-1)!);
       const [first] = this.volumes as [Volume];
       this.clean(first, first.store.appliedLsn);
+      // That pass may have written the images of a deferred copy, which frees its source.
+      if (first.vacuum.isDue) this.clean(first, first.store.appliedLsn);
       first.ingester.coalesce(1000);
       this.where = `SEED=${this.seed}, at the end`;
       this.compare(first);

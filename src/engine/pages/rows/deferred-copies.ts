@@ -33,7 +33,7 @@ const CACHED_PLACES_MAX = 1024;
 export const placeName = ({ spcOid, dbOid }: DatabaseEntry): string => `${spcOid}/${dbOid}`;
 
 export class DeferredCopies {
-  /** A read passes through at most this many copies. The next copy in a chain gets its pages at once. */
+  /** A read passes through at most this many copies. The last one gets its images when it is copied. */
   depthMax = 4;
   /** Counts the rows that were removed. Each leaves work for garbage collection. */
   removals = 0;

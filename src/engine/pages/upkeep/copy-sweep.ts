@@ -7,10 +7,10 @@ import { INVALID_LSN, type Lsn } from '../../lsn.js';
 import { BLCKSZ } from '../../page/constants.js';
 import { ChangeList } from '../rows/changes.js';
 import { placeName, type DeferredCopy } from '../rows/deferred-copies.js';
-import { Kind, OLDEST, PageVersionKey, REL_PREFIX } from '../rows/keys.js';
-import { encodeImage } from '../rows/values.js';
+import { OLDEST, PageVersionKey, REL_PREFIX } from '../rows/keys.js';
 import type { RelationFork } from '../types.js';
 import { oldestVisible } from '../versions/forks.js';
+import { putDeferredImage } from '../writing/database-copy.js';
 import { pointsOf, type Pass, type Sweep } from './pass.js';
 
 const ROWS_PER_STEP = 256;
@@ -124,11 +124,7 @@ export class CopySweeps {
     const bulk = { rows: parts.uncached.chainReader(after, end - first), page: this.page };
     for (let blkno = first; blkno < end; blkno++) {
       if (!seen.some((reader) => isReadAt(reader, blkno))) continue;
-      if (!parts.copied.sourceOf(key.setBlock(blkno), copy.at, copy.at)) continue;
-      const { page, version } = parts.uncached.build(key, { ...rel, blkno }, copy.at, copy.at, bulk);
-      if (version === INVALID_LSN) continue;
-      batch.put(key.set(copy.at, Kind.image), encodeImage(page));
-      counters.pagesCopied++;
+      if (putDeferredImage(parts, batch, copy, { ...rel, blkno }, bulk)) counters.pagesCopied++;
     }
   }
 

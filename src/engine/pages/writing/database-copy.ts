@@ -8,14 +8,16 @@
  * the same values. Garbage collection (garbage-collector.ts), which removes pages without a fork, must wait
  * for the record: the target may have existed before.
  */
-import type { Lsn } from '../../lsn.js';
+import { INVALID_LSN, type Lsn } from '../../lsn.js';
+import type { DeferredCopy } from '../rows/deferred-copies.js';
+import type { BulkRead } from '../versions/origin.js';
 import { oldestVisible } from '../versions/forks.js';
 import { Kind, OLDEST, PageVersionKey } from '../rows/keys.js';
 import type { StoreParts } from '../parts.js';
 import { BLCKSZ } from '../../page/constants.js';
 import type { Rocks, RocksBatch } from '../rows/rocks.js';
 import { NotFetched } from '../rows/unfetched.js';
-import type { RelationFork } from '../types.js';
+import type { PageKey, RelationFork } from '../types.js';
 import { encodeImage, isZeroPage } from '../rows/values.js';
 
 const PAGES_PER_STEP = 8;
@@ -85,4 +87,42 @@ export function* copyPagesInSteps(
       parts.counters.versionsWritten++;
     }
   }
+}
+
+/** Puts the image that a deferred copy's row stands for into the batch. False if it stands for none of this page. */
+export function putDeferredImage(
+  parts: StoreParts,
+  batch: RocksBatch,
+  { at }: DeferredCopy,
+  target: PageKey,
+  bulk: BulkRead,
+): boolean {
+  const key = new PageVersionKey().setPage(target, target.fork, target.blkno);
+  if (!parts.copied.sourceOf(key, at, at)) return false;
+  const { page, version } = parts.uncached.build(key, target, at, at, bulk);
+  if (version !== INVALID_LSN) batch.put(key.set(at, Kind.image), encodeImage(page));
+  return version !== INVALID_LSN;
+}
+
+/**
+ * Writes all images of a deferred copy that the horizon has not passed, and then removes its row. That changes the result
+ * of no read, so a crash may come anywhere.
+ */
+export function* writeDeferredInSteps(
+  parts: StoreParts,
+  batch: RocksBatch,
+  copy: DeferredCopy,
+): Generator<void, void> {
+  for (const rel of yield* parts.relations.ofDatabaseInSteps(copy.at, copy.target)) {
+    if (rel.nblocks === 0) continue;
+    const end = Buffer.from(new PageVersionKey().setPage(rel, rel.fork, rel.nblocks - 1).endOf(OLDEST));
+    const bulk = { rows: parts.uncached.chainReader(end, rel.nblocks), page: scratch };
+    for (let blkno = 0; blkno < rel.nblocks; blkno++) {
+      if (blkno % PAGES_PER_STEP === 0) yield;
+      if (putDeferredImage(parts, batch, copy, { ...rel, blkno }, bulk)) parts.counters.versionsWritten++;
+    }
+  }
+  parts.copies.remove(batch, copy);
+  batch.write(false);
+  parts.copies.written();
 }

@@ -13,13 +13,14 @@ import type { Effect } from '../effects/types.js';
 import type { StoreParts } from '../parts.js';
 import type { DeferredCopy } from '../rows/deferred-copies.js';
 import { putCopiedDatabase } from '../rows/fill-rows.js';
+import { readHorizon } from '../rows/header.js';
 import { KeySpace } from '../rows/keys.js';
 import type { ForkNow } from '../rows/packed-forks.js';
 import type { RocksBatch } from '../rows/rocks.js';
 import type { NotFetched } from '../rows/unfetched.js';
 import type { DatabaseEntry, RelationFork } from '../types.js';
 import { databasePrefix } from '../versions/forks.js';
-import { copyPagesInSteps, isBehind, mayDefer } from './database-copy.js';
+import { copyPagesInSteps, isBehind, mayDefer, writeDeferredInSteps } from './database-copy.js';
 import type { PageWriter } from './writer.js';
 
 /** How many forks one batch can change in a few milliseconds. A new database has fewer. */
@@ -149,6 +150,10 @@ export class LongRecord {
     const { parts, batch, applied, at } = this;
     const forks = yield* parts.relations.ofDatabaseInSteps(applied, source);
     const { spcOid, dbOid } = target;
+    const link = parts.copies.current(source);
+    // The source may be the template of many more copies, so the chain is cut there. Garbage collection does so at the horizon.
+    if (link && link.depth >= parts.copies.depthMax && mayDefer(parts) && link.at > readHorizon(parts.db))
+      yield* writeDeferredInSteps(parts, batch, link);
     const depth = (parts.copies.current(source)?.depth ?? 0) + 1;
     const isDeferred = depth <= parts.copies.depthMax && mayDefer(parts);
     const places = { target: { spcOid, dbOid }, source: { spcOid: source.spcOid, dbOid: source.dbOid } };
