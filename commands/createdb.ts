@@ -3,7 +3,7 @@ import pg from 'pg';
 import { clientFlags, connectForDatabase, quoteName } from '../src/cli/flags/client-flags.js';
 import { AuroraCommand } from '../src/cli/command.js';
 import { DbError } from '../src/base/errors.js';
-import { printNotices, runSql } from '../src/cluster/computes/run-sql.js';
+import { runSql } from '../src/cluster/computes/run-sql.js';
 
 const { escapeLiteral } = pg;
 
@@ -70,7 +70,6 @@ export default class Createdb extends AuroraCommand {
     const { args, flags } = await this.parse(Createdb);
     const name = args.dbname ?? process.env['PGDATABASE'] ?? process.env['PGUSER'] ?? flags.username;
     const client = await connectForDatabase(flags, name, 'createdb');
-    printNotices(client, this.printNotice);
     try {
       const dbname = await quoteName(client, name ?? client.user ?? 'postgres');
       if (flags.encoding !== undefined) await checkEncoding(client, flags.encoding);
@@ -94,13 +93,16 @@ export default class Createdb extends AuroraCommand {
         .filter(([, value]) => value !== undefined)
         .map(([key, value]) => ` ${key} ${value}`);
       const echo = flags.echo ? (sql: string): void => this.log(sql) : undefined;
-      await runSql(client, `CREATE DATABASE ${dbname}${clauses.join('')};`, 'database creation failed', echo);
+      await runSql(client, `CREATE DATABASE ${dbname}${clauses.join('')};`, 'database creation failed', {
+        echo,
+        warn: this.printNotice,
+      });
       if (args.description !== undefined) {
         await runSql(
           client,
           `COMMENT ON DATABASE ${dbname} IS ${escapeLiteral(args.description)};`,
           'comment creation failed (database was created)',
-          echo,
+          { echo, warn: this.printNotice },
         );
       }
     } finally {

@@ -2,7 +2,7 @@ import { createInterface } from 'node:readline';
 import { Args, Flags } from '@oclif/core';
 import { clientFlags, connectForDatabase, quoteName } from '../src/cli/flags/client-flags.js';
 import { AuroraCommand } from '../src/cli/command.js';
-import { printNotices, runSql } from '../src/cluster/computes/run-sql.js';
+import { runSql } from '../src/cluster/computes/run-sql.js';
 import { DbError } from '../src/base/errors.js';
 import { printable } from '../src/base/printable.js';
 
@@ -28,10 +28,10 @@ export default class Dropdb extends AuroraCommand {
     const { args, flags } = await this.parse(Dropdb);
     if (flags.interactive && !(await this.confirmed(args.dbname))) return;
     const client = await connectForDatabase(flags, args.dbname, 'dropdb');
-    printNotices(client, this.printNotice);
     try {
       const sql = `DROP DATABASE ${flags['if-exists'] ? 'IF EXISTS ' : ''}${await quoteName(client, args.dbname)}${flags.force ? ' WITH (FORCE)' : ''};`;
-      await runSql(client, sql, 'database removal failed', flags.echo ? (text) => this.log(text) : undefined);
+      const echo = flags.echo ? (text: string): void => this.log(text) : undefined;
+      await runSql(client, sql, 'database removal failed', { echo, warn: this.printNotice });
     } finally {
       await client.end();
     }

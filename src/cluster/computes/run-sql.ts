@@ -2,13 +2,24 @@
 import type pg from 'pg';
 import { DbError, errorMessage } from '../../base/errors.js';
 
+type Said = Pick<pg.DatabaseError, 'severity' | 'detail' | 'hint'>;
+
+interface Output {
+  readonly echo?: ((sql: string) => void) | undefined;
+  /** Gets the server's notices and warnings, as libpq prints them. */
+  readonly warn?: (text: string) => void;
+}
+
 /** Runs one statement. Throws SQL_FAILED, with a message such as "database creation failed: ERROR: ...". */
 export async function runSql(
   client: pg.Client,
   sql: string,
   failure: string,
-  echo?: (sql: string) => void,
+  { echo, warn }: Output = {},
 ): Promise<void> {
+  const onNotice = (notice: Said & { message: string | undefined }): void =>
+    warn?.(inFull(notice.message ?? '', notice));
+  client.on('notice', onNotice);
   echo?.(sql);
   try {
     await client.query(sql);
@@ -16,18 +27,12 @@ export async function runSql(
     throw new DbError('SQL_FAILED', `${failure}: ${inFull(errorMessage(err), err as pg.DatabaseError)}`, {
       cause: err,
     });
+  } finally {
+    client.off('notice', onNotice);
   }
 }
 
-/** Prints the server's notices and warnings, as libpq does. */
-export function printNotices(client: pg.Client, print: (text: string) => void): void {
-  client.on('notice', (notice) => print(inFull(notice.message ?? '', notice)));
-}
-
-function inFull(
-  message: string,
-  { severity, detail, hint }: Pick<pg.DatabaseError, 'severity' | 'detail' | 'hint'>,
-): string {
+function inFull(message: string, { severity, detail, hint }: Said): string {
   return [
     `${severity ? `${severity}:  ` : ''}${message}`,
     ...(detail ? [`DETAIL:  ${detail}`] : []),
