@@ -84,6 +84,8 @@ const REPLAY_BYTES_MIN = MIB / 4;
 const FLUSHES_LOST_MAX = 2;
 /** In the store's directory while it is closed, if the pool outlasts the process. */
 const LAST_CHANGES_FILE = 'last-changes';
+/** How often a listing begins again because the horizon has moved. */
+const LISTINGS_MAX = 8;
 const RELATIONS = 'the list of relations';
 
 /** A read of consecutive pages with the help of the pool. */
@@ -436,7 +438,18 @@ export class PageStore {
    * nothing has changed there since. Throws PAGE_NOT_APPLIED, PAGE_GONE_BY_GC.
    */
   *relationsInSteps(lsn: Lsn, spcOid: number, dbOid: number): Generator<void, Buffer> {
-    const { kept } = this;
+    for (let attempt = 1; ; attempt++) {
+      const { kept } = this;
+      try {
+        return yield* this.relationsAsKept(lsn, kept, spcOid, dbOid);
+      } catch (err) {
+        // The horizon has moved between two steps, which says nothing about this database.
+        if (!isDbError(err, 'PAGE_GONE_BY_GC') || kept === this.kept || attempt === LISTINGS_MAX) throw err;
+      }
+    }
+  }
+
+  private *relationsAsKept(lsn: Lsn, kept: Lsn, spcOid: number, dbOid: number): Generator<void, Buffer> {
     if (!this.isPast(lsn))
       return yield* this.readInSteps(lsn, RELATIONS, ({ relations }) =>
         relations.listInSteps(lsn, () => this.appliedLsn, spcOid, dbOid),

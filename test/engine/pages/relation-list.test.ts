@@ -96,6 +96,26 @@ describe('list of relations', function () {
     await directory.close(store);
   });
 
+  it('is returned for an unchanged database while the horizon moves', async () => {
+    const { store, log } = await empty('moving');
+    const other = { ...rel, dbOid: 6 };
+    for (let i = 0; i < 3000; i++) log.create({ ...other, relNumber: 20_000 + i });
+    log.create(rel);
+    log.flush();
+    const before = store.appliedLsn;
+    const known = ofDatabase(store, before, other);
+    // First it passes the LSN of the listing, and then the horizon that the listing has begun with.
+    for (const item of [1, 2]) {
+      const listing = store.relationsInSteps(before, other.spcOid, other.dbOid);
+      assert.equal(listing.next().done, false);
+      log.insert(rel, 0, item, 'a row');
+      log.flush();
+      store.raiseHorizon(store.appliedLsn);
+      assert.deepEqual(unpackForks(finish(listing)), known);
+    }
+    await directory.close(store);
+  });
+
   it('is returned for a database before the horizon, if the database has not changed since', async () => {
     const { store, log } = await empty('past');
     const other = { ...rel, dbOid: 6 };
