@@ -10,6 +10,8 @@ const EXPECTED = [
   /are built by kustomize$/,
   /have rules that promtool accepts$/,
   /are no more open through PgBouncer, which takes the URL of a branch$/,
+  // conda-forge has no package of it yet.
+  /with PostgreSQL 19 installed|server headers of 19/,
   // conda-forge's PostgreSQL is built without copy_file_range.
   /makes whole clones of a cold database$/,
 ];

@@ -57,7 +57,7 @@ export default class Initdb extends ClusterCommand {
     ...directoryFlag,
     ...newClusterFlags,
     'pg-version': pgVersionFlag(
-      `major version of PostgreSQL: ${MAJORS_TEXT} (default: ${DEFAULT_MAJOR.postgresMajor})`,
+      `major version of PostgreSQL: ${MAJORS_TEXT} (default: ${DEFAULT_MAJOR.postgresMajor}, unless only a later one is installed)`,
     ),
     username: Flags.string({ char: 'U', description: 'database superuser name', helpValue: 'NAME' }),
     auth: Flags.string({

@@ -1,6 +1,6 @@
 /** Finds PostgreSQL's client programs, such as pg_dump, for a cluster. */
 import path from 'node:path';
-import { findPostgres, postgresOf } from '../postgres/install.js';
+import { defaultMajor, findPostgres, postgresOf } from '../postgres/install.js';
 import { installAdvice, isProgram } from '../postgres/machine.js';
 import { lastInstall } from '../compute/run/tried-postgres.js';
 import { DbError } from '../base/errors.js';
@@ -21,7 +21,7 @@ export async function findProgram(
   const progress = (line: string): void => void process.stderr.write(`${line}\n`);
   const { bindir } = volume
     ? (lastInstall(volume) ?? (await postgresOf(volume, { progress })))
-    : await findPostgres({ progress });
+    : await findPostgres({ postgresMajor: (await defaultMajor()).postgresMajor, progress });
   if (isProgram(path.join(bindir, name))) return path.join(bindir, name);
   throw new DbError('CLUSTER_NO_PROGRAM', `the PostgreSQL in ${bindir} has no ${name}`, {
     hint: `Install one with its client programs. ${installAdvice({ postgres: true })}`,

@@ -10,7 +10,7 @@ import path from 'node:path';
 import { DbError } from '../base/errors.js';
 import { DEFAULT_MAJOR } from '../engine/majors.js';
 import { isAlive } from '../base/daemon/pid-file.js';
-import { environmentLink } from './machine.js';
+import { environmentLink, installAdvice } from './machine.js';
 
 /** Marks a complete environment. Clusters may run from it even when the link is gone. */
 const WHOLE = 'whole';
@@ -82,6 +82,8 @@ async function create(tool: string, prefix: string, major: number, packages: str
   throw new DbError(
     'CLUSTER_POSTGRES_FETCH',
     `${path.basename(tool)} could not get PostgreSQL ${major} from conda-forge: ${said ?? 'there is no initdb in it'}`,
-    { hint: `Try again, or install PostgreSQL ${major} yourself.` },
+    {
+      hint: `conda-forge may not have this version yet. Try again, or install it yourself. ${installAdvice({ postgres: true, major })}`,
+    },
   );
 }

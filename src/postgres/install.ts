@@ -2,7 +2,15 @@
 import { existsSync, promises as fs } from 'node:fs';
 import path from 'node:path';
 import { DbError, errorMessage, isDbError, reworded } from '../base/errors.js';
-import { DEFAULT_MAJOR, majorOf, majorWith, notYetSupported, type OfMajorVersion } from '../engine/majors.js';
+import {
+  DEFAULT_MAJOR,
+  majorOf,
+  MAJORS,
+  majorWith,
+  notYetSupported,
+  type Major,
+  type OfMajorVersion,
+} from '../engine/majors.js';
 import { serverEnvironment } from '../base/daemon/environment.js';
 import { chooseAccount, otherGroups, type RunAs } from './account.js';
 import { lastingDir, whereReachable } from './caches.js';
@@ -21,7 +29,7 @@ export interface PgInstall {
 }
 
 export interface FindOptions {
-  /** Default: that of a new cluster. */
+  /** Default: DEFAULT_MAJOR. */
   postgresMajor?: number | undefined;
   /** False: one that is not installed is not downloaded. */
   mayFetch?: boolean;
@@ -60,6 +68,22 @@ export async function findPostgres(options: FindOptions = {}): Promise<PgInstall
         (await fetchPostgres(major, runAs, options)))
       : await namedPostgres(named, known, major);
   return { bindir: runAs ? await whereReachable(bindir, runAs) : bindir, version, runAs };
+}
+
+/** The version of a new cluster that has none named: the default one, unless only a later one is installed or named. */
+export async function defaultMajor({
+  bindir,
+  user,
+}: Pick<FindOptions, 'bindir' | 'user'> = {}): Promise<Major> {
+  for (const major of MAJORS.slice(MAJORS.indexOf(DEFAULT_MAJOR))) {
+    try {
+      await findPostgres({ postgresMajor: major.postgresMajor, bindir, user, mayFetch: false });
+      return major;
+    } catch (err) {
+      if (!isDbError(err, 'CLUSTER_NO_POSTGRES') && !isDbError(err, 'CLUSTER_WRONG_POSTGRES')) throw err;
+    }
+  }
+  return DEFAULT_MAJOR;
 }
 
 export function hasPostgres(bindir: string): boolean {

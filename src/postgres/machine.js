@@ -12,6 +12,8 @@ import { CONTAINER_ADVICE, thisPlatform } from './platform.js';
 
 /** DEFAULT_MAJOR of the engine, which cannot be imported before the build. */
 const MAJOR = 18;
+/** The later ones of its MAJORS, which a new cluster gets where only they are installed. */
+const LATER_MAJORS = [19];
 /**
  * Names the link, in a cache directory, to the environment from conda-forge.
  * @param {number} major
@@ -124,18 +126,28 @@ export function condaTool() {
 }
 
 /**
- * Finds the directory of an installed PostgreSQL 18, and fetches or copies nothing; null: there is no such
- * directory.
+ * Finds the directory of an installed PostgreSQL that a new cluster would use, and fetches or copies nothing; null: there
+ * is no such directory.
  */
 export function installedPostgres() {
+  return (
+    [MAJOR, ...LATER_MAJORS]
+      .values()
+      .map(installedMajor)
+      .find((bindir) => bindir !== null) ?? null
+  );
+}
+
+/** @param {number} major */
+function installedMajor(major) {
   const named = process.env['AURORA_PG_BINDIR'];
   for (const directory of named === undefined
-    ? [...systemDirectories(), ...keptDirs().map((dir) => environmentIn(dir))]
+    ? [...systemDirectories(major), ...keptDirs().map((dir) => environmentIn(dir, major))]
     : [named]) {
     const program = path.join(directory, 'postgres');
     if (!isProgram(program)) continue;
     const { stdout } = spawnSync(program, ['--version'], { encoding: 'utf8' });
-    if (!new RegExp(`PostgreSQL\\) ${MAJOR}(?!\\d)`).test(stdout ?? '')) continue;
+    if (!new RegExp(`PostgreSQL\\) ${major}(?!\\d)`).test(stdout ?? '')) continue;
     // A link on PATH leads to where the other programs are.
     const bindir = [directory, path.dirname(realpathSync(program))].find((one) =>
       isProgram(path.join(one, 'initdb')),
@@ -145,7 +157,7 @@ export function installedPostgres() {
   return null;
 }
 
-/** Tells whether PostgreSQL 18 is neither installed nor named, and cannot be fetched from conda-forge. */
+/** Tells whether such a PostgreSQL is neither installed nor named, and cannot be fetched from conda-forge. */
 export function lacksPostgres() {
   return (
     process.env['AURORA_PG_BINDIR'] === undefined && condaTool() === null && installedPostgres() === null

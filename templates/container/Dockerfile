@@ -10,15 +10,17 @@ COPY . .
 RUN npm run build && npm pack --ignore-scripts
 
 FROM node:26-bookworm
-# PostgreSQL 18 comes from the project's own repository. Its Debian package creates a cluster, which is not wanted here.
+# PostgreSQL comes from the project's own repository. Its Debian package creates a cluster, which is not wanted here.
 # en_US.UTF-8 is the locale of PostgreSQL's image, which its dumps name.
 # Without the argument, that package would ask whether to keep our file, and wait for an answer.
 ARG DEBIAN_FRONTEND=noninteractive
+# For PostgreSQL 19, add: --build-arg PG_MAJOR=19
+ARG PG_MAJOR=18
 RUN mkdir -p /etc/postgresql-common && echo 'create_main_cluster = false' > /etc/postgresql-common/createcluster.conf \
  && apt-get update && apt-get install --yes --no-install-recommends tini postgresql-common locales xz-utils zstd \
  && localedef -i en_US -f UTF-8 en_US.UTF-8 \
  && /usr/share/postgresql-common/pgdg/apt.postgresql.org.sh -y \
- && apt-get install --yes --no-install-recommends postgresql-18 postgresql-18-pgvector && rm -rf /var/lib/apt/lists/*
+ && apt-get install --yes --no-install-recommends "postgresql-$PG_MAJOR" "postgresql-$PG_MAJOR-pgvector" && rm -rf /var/lib/apt/lists/*
 COPY --from=build /source/openaurora-*.tgz /tmp/
 # client.sh gives PostgreSQL's clients their PGHOST, PGPORT and PGUSER.
 RUN npm install --global --ignore-scripts /tmp/openaurora-*.tgz && rm /tmp/openaurora-*.tgz \

@@ -3,11 +3,13 @@
  */
 import assert from 'node:assert/strict';
 import * as fc from 'fast-check';
-import { parseDataPath, slruSegmentPath } from '../../src/compute/pagein/page-path.js';
+import { parseDataPath } from '../../src/compute/pagein/page-path.js';
 import { isDbError } from '../../src/base/errors.js';
 import { SLRU_PAGES_PER_SEGMENT, type SlruName } from '../../src/engine/page/slru.js';
 import { databaseDir, relationPath } from '../../src/engine/wal/relation-path.js';
 import { TEST_MAJOR } from '../helpers/major.js';
+import { MAJORS } from '../../src/engine/majors.js';
+import { slruSegmentPath } from '../../src/engine/page/slru.js';
 
 describe('the conversion of page paths', () => {
   it('uses the same names as PostgreSQL', () => {
@@ -54,7 +56,12 @@ describe('the conversion of page paths', () => {
     await fc.assert(
       fc.property(fc.constantFrom(...slrus), fc.nat(0xffff_ff), (slru, pageno) => {
         const firstBlock = pageno - (pageno % SLRU_PAGES_PER_SEGMENT);
-        assert.deepEqual(parseDataPath(slruSegmentPath(slru, pageno)), { kind: 'slru', slru, firstBlock });
+        for (const major of MAJORS)
+          assert.deepEqual(parseDataPath(slruSegmentPath(slru, pageno, major)), {
+            kind: 'slru',
+            slru,
+            firstBlock,
+          });
       }),
     );
   });

@@ -7,7 +7,7 @@ import { execFileSync, spawnSync } from 'node:child_process';
 import { existsSync, readFileSync, writeFileSync } from 'node:fs';
 import path from 'node:path';
 import { MAJORS } from '../../src/engine/majors.js';
-import { testPostgres } from '../helpers/major.js';
+import { postgresOrSkip } from '../helpers/major.js';
 import { useDirectory } from '../helpers/fixture.js';
 
 const BASE = path.join(import.meta.dirname, '../../src/preload/base');
@@ -37,8 +37,6 @@ const CONSTANTS: Record<string, string> = {
   COMMIT_LOCAL_FLUSH: 'SYNCHRONOUS_COMMIT_LOCAL_FLUSH',
   COMMIT_REMOTE_FLUSH: 'SYNCHRONOUS_COMMIT_REMOTE_FLUSH',
   ACCESS_DROP: 'OAT_DROP',
-  BUFFER_SHARE: 'BUFFER_LOCK_SHARE',
-  BUFFER_EXCLUSIVE: 'BUFFER_LOCK_EXCLUSIVE',
   READ_NORMAL: 'RBM_NORMAL',
   BARRIER_CLOSE_FILES: 'PROCSIGNAL_BARRIER_SMGRRELEASE',
   FIRST_USER_OID: 'FirstNormalObjectId',
@@ -104,8 +102,8 @@ const CONSTANTS: Record<string, string> = {
   CANCEL_REQUEST: 'CANCEL_REQUEST_CODE',
   SSL_REQUEST: 'NEGOTIATE_SSL_CODE',
   GSS_REQUEST: 'NEGOTIATE_GSS_CODE',
-  PD_LSN_HIGH: 'offsetof(PageHeaderData, pd_lsn.xlogid)',
-  PD_LSN_LOW: 'offsetof(PageHeaderData, pd_lsn.xrecoff)',
+  PD_LSN_HIGH: 'offsetof(PageHeaderData, pd_lsn)',
+  PD_LSN_LOW: 'offsetof(PageHeaderData, pd_lsn) + sizeof(uint32)',
   PD_LOWER: 'offsetof(PageHeaderData, pd_lower)',
   PD_UPPER: 'offsetof(PageHeaderData, pd_upper)',
   PD_SPECIAL: 'offsetof(PageHeaderData, pd_special)',
@@ -151,7 +149,6 @@ const CONSTANTS: Record<string, string> = {
     'SizeOfXLogRecord + SizeOfXLogRecordBlockHeader + sizeof(RelFileLocator) + sizeof(BlockNumber) + ' +
     'SizeOfXLogRecordDataHeaderShort + SizeOfBtreeInsert',
   RECORD_ORIGIN_SIZE: 'sizeof(char) + sizeof(RepOriginId)',
-  BT_WRITE: 'BT_WRITE',
   PERMANENT_RELATION: 'RELPERSISTENCE_PERMANENT',
 };
 
@@ -184,12 +181,10 @@ const STRUCTS: readonly (readonly [string, string, string])[] = [
     'tablespace:spcOid database:dbOid relation:relNumber fork:forkNum block:blockNum',
   ],
   ['struct locator', 'RelFileLocator', 'tablespace:spcOid database:dbOid relation:relNumber'],
-  ['struct buffer_descriptor', 'BufferDesc', 'tag id:buf_id state'],
+  ['struct buffer_descriptor', 'BufferDesc', 'tag id:buf_id'],
   ['struct resource_manager', 'RmgrData', 'name:rm_name redo:rm_redo'],
   ['struct sender', 'WalSnd', 'pid state sent:sentPtr'],
   ['struct report', 'ErrorData', 'level:elevel'],
-  ['struct setting', 'struct config_int', 'variable boot.integer:boot_val'],
-  ['struct setting', 'struct config_bool', 'variable boot.boolean:boot_val'],
   ['struct reset_callback', 'MemoryContextCallback', 'call:func arg next'],
   [
     'struct memory_context',
@@ -273,7 +268,50 @@ const BY_MAJOR = {
   utility_at: 'offsetof(PlannedStmt, utilityStmt)',
   insert_at: 'offsetof(IndexAmRoutine, aminsert)',
   persistence_at: 'offsetof(FormData_pg_class, relpersistence)',
+  constant_routine_size: 'CONSTANT_ROUTINE_SIZE',
+  variable_at: 'offsetof(INTEGER_SETTING, INTEGER(variable))',
+  buffer_flush: 'FLUSH_LOCK',
+  buffer_exclusive: 'BUFFER_LOCK_EXCLUSIVE',
 };
+
+/** Gives one name to what the versions declare differently. */
+const COMMON_NAMES = `
+#if PG_VERSION_NUM >= 190000
+#define CONSTANT_ROUTINE_SIZE sizeof(IndexAmRoutine)
+#define INTEGER_SETTING struct config_generic
+#define BOOLEAN_SETTING struct config_generic
+#define INTEGER(member) _int.member
+#define BOOLEAN(member) _bool.member
+#define FLUSH_LOCK BUFFER_LOCK_SHARE_EXCLUSIVE
+#define CHECKPOINT_IMMEDIATE CHECKPOINT_FAST
+#define RepOriginId ReplOriginId
+#else
+#define CONSTANT_ROUTINE_SIZE 0
+#define INTEGER_SETTING struct config_int
+#define BOOLEAN_SETTING struct config_bool
+#define INTEGER(member) member
+#define BOOLEAN(member) member
+#define FLUSH_LOCK BUFFER_LOCK_SHARE
+#endif`;
+
+/** The functions that have fewer parameters before PostgreSQL 19, and the one that it lacks. */
+const EARLIER_ARITY: Record<string, number> = { GetOldestActiveTransactionId: 0, _bt_search: 5 };
+const GONE = '_bt_freestack';
+
+/** Members that no pair in STRUCTS describes, with their checks. */
+const OTHER_MEMBERS = {
+  'struct setting': ['variable', 'integer', 'boolean', 'boot'],
+  'struct buffer_descriptor': ['state'],
+} as Record<string, string[]>;
+const OTHER_CHECKS = [
+  'offsetof(struct our_buffer_descriptor, state) == offsetof(BufferDesc, state)',
+  'offsetof(INTEGER_SETTING, INTEGER(variable)) == offsetof(BOOLEAN_SETTING, BOOLEAN(variable))',
+  ...['INTEGER', 'BOOLEAN'].map(
+    (kind) =>
+      `offsetof(struct our_setting, boot) == offsetof(${kind}_SETTING, ${kind}(boot_val)) - offsetof(${kind}_SETTING, ${kind}(variable))`,
+  ),
+  'BT_WRITE == BUFFER_LOCK_EXCLUSIVE',
+];
 
 /** Members that only stand for bytes that the library skips. */
 const FILLERS = ['in_memory', 'generic', 'padding'];
@@ -292,11 +330,12 @@ function prefixed(code: string): string {
 
 /** Checks the row of a major version, and gives its function the name that `struct server` has for it. */
 function majorChecks(layouts: string, major: number): string[] {
-  const [, numbers, name] = new RegExp(`\\{${major}, ([\\d, ]+), "(\\w+)"\\}`).exec(layouts)!;
+  const [, numbers, name, lock] = new RegExp(`\\{${major}, ([\\d, ]+), "(\\w+)", "(\\w+)"\\}`).exec(layouts)!;
   const values = numbers!.split(', ');
   return [
     ...Object.values(BY_MAJOR).map((theirs, i) => check(`${values[i]} == ${theirs}`)),
     `__typeof__(${name}) ProcessParallelApplyMessages;`,
+    check(`__builtin_types_compatible_p(__typeof__(${lock}), __typeof__(LockBuffer))`),
   ];
 }
 
@@ -321,24 +360,26 @@ function layoutChecks(major: number): string[] {
     'sizeof(struct our_scan_key) == sizeof(ScanKeyData)',
     'sizeof(struct our_message) == SizeOfLogicalMessage',
   ];
-  return [...constants, ...members, ...sizes, ...(hasAio ? AIO.sizes : [])].map(check);
+  return [...constants, ...members, ...sizes, ...OTHER_CHECKS, ...(hasAio ? AIO.sizes : [])].map(check);
 }
 
 /** Checks the size of each variable of `struct server`, and each function's arity and size of result. */
-function symbolChecks(header: string): string[] {
+function symbolChecks(header: string, major: number): string[] {
   const members = /^struct server \{([^]*?)^\}/m.exec(header)![1]!.split(';').slice(0, -1);
   return members.flatMap((member) => {
     const [, name, parameters] = /\(\*(\w+)\)\(([^]*)\)/.exec(member) ?? [];
+    if (name === GONE && major >= 19) return [];
     if (parameters !== undefined) {
       const list = parameters === 'void' ? [] : parameters.replaceAll(/\([^()]*\)/g, '').split(',');
-      const zeros = (locator: string): string =>
+      const zeros = (locator: string, count = list.length): string =>
         list
+          .slice(0, count)
           .filter((one) => one.trim() !== '...')
           .map((one) => (/locator \w/.test(one) ? `(${locator}){0}` : '0'))
           .join();
       return [
         check(
-          `sizeof(server.${name}(${zeros('struct our_locator')})) == sizeof((${name})(${zeros('RelFileLocator')}))`,
+          `sizeof(server.${name}(${zeros('struct our_locator')})) == sizeof((${name})(${zeros('RelFileLocator', major < 19 ? EARLIER_ARITY[name!] : undefined)}))`,
         ),
       ];
     }
@@ -363,7 +404,10 @@ describe("the page-in library's copies of PostgreSQL's declarations", () => {
       const rows = ALL_STRUCTS.filter(([ours]) => new RegExp(`${struct}\\b`).test(ours));
       const known = [
         ...FILLERS,
-        ...(struct === 'struct major' ? ['version', ...Object.keys(BY_MAJOR), 'apply_messages'] : []),
+        ...(struct === 'struct major'
+          ? ['version', ...Object.keys(BY_MAJOR), 'apply_messages', 'lock_buffer']
+          : []),
+        ...(OTHER_MEMBERS[struct!] ?? []),
         ...rows.flatMap(([, , pairs]) => matches(pairs.replaceAll(/:\S+/g, ''), /(\w+)/g)),
       ];
       const members = matches(body!, /(\w+)(?:\[\w*\])?[,;]/g);
@@ -397,7 +441,7 @@ describe("the page-in library's copies of PostgreSQL's declarations", () => {
             '-',
           ],
           {
-            input: [...includes, prefixed(ours), ...checks].join('\n'),
+            input: [...includes, COMMON_NAMES, prefixed(ours), ...checks].join('\n'),
             encoding: 'utf8',
           },
         );
@@ -412,7 +456,7 @@ describe("the page-in library's copies of PostgreSQL's declarations", () => {
       before(async function () {
         if (process.platform !== 'linux') this.skip();
         this.timeout(600_000); // it may have to be fetched
-        const pgConfig = path.join((await testPostgres(major)).bindir, 'pg_config');
+        const pgConfig = path.join((await postgresOrSkip(this, major.postgresMajor)).bindir, 'pg_config');
         // Distributions put pg_config and the headers into separate packages.
         if (!existsSync(pgConfig)) this.skip();
         includeDir = execFileSync(pgConfig, ['--includedir-server'], { encoding: 'utf8' }).trim();
@@ -424,19 +468,19 @@ describe("the page-in library's copies of PostgreSQL's declarations", () => {
           compile(layouts + server, [
             ...majorChecks(layouts, major.postgresMajor),
             ...layoutChecks(major.postgresMajor),
-            ...symbolChecks(server),
+            ...symbolChecks(server, major.postgresMajor),
           ]),
           '',
         );
       });
 
       it('are rejected when a member has moved or a constant has changed', () => {
-        const wrong = layouts.replace('generic[18]', 'generic[17]').replaceAll(/(\{\d+), \d+,/g, '$1, 99,');
+        const wrong = layouts.replace('in_memory[3]', 'in_memory[2]').replaceAll(/(\{\d+), \d+,/g, '$1, 99,');
         const errors = compile(wrong, [
           ...majorChecks(wrong, major.postgresMajor),
           ...layoutChecks(major.postgresMajor),
         ]);
-        assert.match(errors, /config_int/);
+        assert.match(errors, /ReplicationSlot/);
         assert.match(errors, /B_AUTOVAC_WORKER/);
       });
     });

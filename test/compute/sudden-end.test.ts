@@ -47,11 +47,14 @@ describe('the cache of a run that has ended suddenly', () => {
   }
 
   function setState(dbState: number): void {
-    const { controlVersion, controlCrcAt } = majorOf(RUN);
+    const {
+      controlVersion,
+      control: { crcAt },
+    } = majorOf(RUN);
     const control = Buffer.alloc(8192);
     control.writeUInt32LE(controlVersion, 8);
     control.writeUInt32LE(dbState, 16);
-    control.writeUInt32LE(crc32c(control.subarray(0, controlCrcAt)), controlCrcAt);
+    control.writeUInt32LE(crc32c(control.subarray(0, crcAt)), crcAt);
     write(path.join(data, 'global/pg_control'), control);
   }
 

@@ -393,7 +393,7 @@ describe('read replicas', function () {
     const control = path.join(now, 'global/pg_control');
     const image = await fs.readFile(control);
     image.writeUInt32LE(DbState.inProduction, 16);
-    image.writeUInt32LE(crc32c(image.subarray(0, TEST_MAJOR.controlCrcAt)), TEST_MAJOR.controlCrcAt);
+    image.writeUInt32LE(crc32c(image.subarray(0, TEST_MAJOR.control.crcAt)), TEST_MAJOR.control.crcAt);
     assert.equal(parseControlFile(image).dbState, DbState.inProduction);
     await fs.writeFile(control, image, { flag: 'r+' });
     await eventually('another PostgreSQL', async () => {

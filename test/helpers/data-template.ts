@@ -41,9 +41,9 @@ async function identify(dataDir: string): Promise<void> {
   const file = path.join(dataDir, 'global/pg_control');
   const control = await fs.readFile(file);
   const systemId = control.readBigUInt64LE() + BigInt(randomInt(1, 2 ** 32));
-  const { controlCrcAt } = majorOf(parseControlFile(control));
+  const { crcAt } = majorOf(parseControlFile(control)).control;
   control.writeBigUInt64LE(systemId);
-  control.writeUInt32LE(crc32c(control.subarray(0, controlCrcAt)), controlCrcAt);
+  control.writeUInt32LE(crc32c(control.subarray(0, crcAt)), crcAt);
   await fs.writeFile(file, control);
   const id = Buffer.alloc(8);
   id.writeBigUInt64LE(systemId);

@@ -2,12 +2,13 @@
  * Every record type of PostgreSQL 18, why some cannot be
  * produced, and what proves those that carry no page image.
  */
+import { DEFAULT_MAJOR, type Major } from '../../src/engine/majors.js';
 import { redoTables } from '../../src/engine/redo/index.js';
 import { INIT_PAGE } from '../../src/engine/redo/heap-records.js';
 import { Rmgr } from '../../src/engine/wal/types.js';
 
 /** `Heap/INSERT`, `Heap/INSERT+INIT` ..., by resource manager and opcode: the names of recordTypeName(). */
-export function allRecordTypes(): string[] {
+export function allRecordTypes({ unknownRecords }: Major = DEFAULT_MAJOR): string[] {
   return [...redoTables]
     .sort((a, b) => a.rmid - b.rmid)
     .flatMap(({ rmid, name, ops }) =>
@@ -15,6 +16,7 @@ export function allRecordTypes(): string[] {
         .sort(([a], [b]) => Number(a) - Number(b))
         .flatMap(([, op]) => {
           const type = `${name}/${op.name}`;
+          if (unknownRecords.includes(type)) return [];
           const init = rmid !== Rmgr.Transaction && ((op.infoBits ?? 0) & INIT_PAGE) !== 0;
           return init ? [type, `${type}+INIT`] : [type];
         }),
@@ -53,6 +55,7 @@ const PROOFS: Readonly<Record<string, Proof>> = {
   'XLOG/SWITCH': none('the reader continues with the next segment'),
   'XLOG/BACKUP_END': none('for recovery from a base backup'),
   'XLOG/RESTORE_POINT': none('for recovery to stop at'),
+  'XLOG/ASSIGN_LSN': none('takes up an LSN, only under wal_level = minimal'),
   'XLOG/FPI': image,
   'XLOG/FPI_FOR_HINT': image,
   'XLOG/OVERWRITE_CONTRECORD': files('pg_control, and all that follows the torn record'),

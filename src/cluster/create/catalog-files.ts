@@ -9,8 +9,7 @@ import { isCurrent, nameAt, splitPages, type CatalogSource } from '../../engine/
 import { DbError } from '../../base/errors.js';
 import { BLCKSZ } from '../../engine/page/constants.js';
 import { heapItems } from '../../engine/page/heap.js';
-import { slruSegmentPath } from '../../compute/pagein/page-path.js';
-import { SLRU_PAGES_PER_SEGMENT } from '../../engine/page/slru.js';
+import { SLRU_PAGES_PER_SEGMENT, slruSegmentPath } from '../../engine/page/slru.js';
 import type { RelmapEntry } from '../../engine/pages/types.js';
 import { relationPath } from '../../engine/wal/relation-path.js';
 import { ForkNumber } from '../../engine/wal/types.js';
@@ -47,7 +46,7 @@ export async function catalogsIn({
     relmaps,
     pages: (rel) => read(relationPath(rel, ForkNumber.main, control)),
     xactPage: async (pageno) =>
-      (await read(slruSegmentPath('xact', pageno)))[pageno % SLRU_PAGES_PER_SEGMENT]!,
+      (await read(slruSegmentPath('xact', pageno, control)))[pageno % SLRU_PAGES_PER_SEGMENT]!,
   };
 }
 

@@ -11,13 +11,19 @@ import { bundlesOf } from '../../compute/files/volume-bundles.js';
 import { assertPageinAvailable, usablePagein } from '../../compute/pagein/build.js';
 import { refuseCustomRmgrs } from '../../compute/postgres/custom-rmgr.js';
 import { createFirstDatabase, runInitdb } from '../../postgres/initdb.js';
-import { assertSupportedPlatform, findPostgres, giveTo, type PgInstall } from '../../postgres/install.js';
+import {
+  assertSupportedPlatform,
+  defaultMajor,
+  findPostgres,
+  giveTo,
+  type PgInstall,
+} from '../../postgres/install.js';
 import { refuseNewInFile } from '../../compute/postgres/refused-settings.js';
 import { FIXED_VALUES } from '../../compute/postgres/settings.js';
 import { withoutEffect } from '../../compute/settings/without-effect.js';
 import { DbError } from '../../base/errors.js';
 import { labVolumeId } from '../../engine/lab/switches.js';
-import { DEFAULT_MAJOR, requestedMajor, type Major } from '../../engine/majors.js';
+import { requestedMajor, type Major } from '../../engine/majors.js';
 import type { Striping } from '../../engine/placement/striping.js';
 import { syncPath } from '../../base/sync-path.js';
 import { addressText } from '../../net/routes.js';
@@ -100,7 +106,7 @@ export interface CreateOptions extends ClusterOptions {
   authHost: string;
   /** Superuser's password, or null for none. */
   password: string | null;
-  /** Default: DEFAULT_MAJOR. */
+  /** Default: see defaultMajor(). */
   postgresMajor?: number | undefined;
   /** Passed on to PostgreSQL's initdb: encoding, locale, ... */
   initdbArgs: string[];
@@ -167,7 +173,10 @@ const COMPUTE_NAME = 'compute1';
  * USAGE_*, CLUSTER_*.
  */
 export async function createCluster(options: CreateOptions): Promise<CreatedCluster> {
-  const major = requestedMajor(options.postgresMajor ?? DEFAULT_MAJOR.postgresMajor);
+  const major =
+    options.postgresMajor === undefined
+      ? await defaultMajor({ bindir: options.pgBindir, user: options.runAs })
+      : requestedMajor(options.postgresMajor);
   return buildCluster({ ...options, major }, async (install, scratch) => {
     const superuser = options.superuser ?? install.runAs?.name ?? os.userInfo().username;
     options.progress?.(`creating a PostgreSQL ${install.version} database cluster`);

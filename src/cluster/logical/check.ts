@@ -27,7 +27,7 @@ import { mayWaitForFollower } from '../../compute/replication/source.js';
 import { FOLLOWER_SLOT_PREFIX } from '../../engine/control/slots.js';
 import { someNames, type Exclusions } from '../../engine/copies/logical-state.js';
 import { errorMessage, isDbError } from '../../base/errors.js';
-import { notYetSupported } from '../../engine/majors.js';
+import { majorWith, notYetSupported } from '../../engine/majors.js';
 import { assertNoObstacles } from '../follow/survey.js';
 
 const OLDEST_MAJOR = 14;
@@ -41,13 +41,16 @@ export interface CheckOptions {
   readonly exclusions: Exclusions;
   /** False if they are those of an earlier start, whose tables may have been dropped since. */
   readonly areExclusionsGiven: boolean;
-  readonly install: PgInstall;
+  /** The programs of main, given the source's major version. */
+  installFor(sourceMajor: number): Promise<PgInstall>;
   /** False if the cluster exists, and so has its locale. */
   readonly isNew: boolean;
   readonly ignoresCollations: boolean;
 }
 
 export interface Checked {
+  /** Main's. */
+  readonly postgresMajor: number;
   readonly systemId: string;
   readonly database: string;
   /** They give a new cluster the database's encoding and locale. */
@@ -94,15 +97,17 @@ export function wantsPassword(connection: string): Promise<boolean> {
 
 /** Leaves the source as it was. Throws FOLLOW_OBSTACLE, FOLLOW_NO_SOURCE. */
 export function checkSource(options: CheckOptions): Promise<Checked> {
-  const { connection, name, exclusions, areExclusionsGiven, install } = options;
+  const { connection, name, exclusions, areExclusionsGiven } = options;
   return connectionsOf(connection, name).during(async (connections) => {
     const source = await connections.source();
     const found = (await source.objects<Facts>(facts(name)))[0]!;
+    const install = await options.installFor(found.major);
     const newest = Number.parseInt(install.version, 10);
     if (found.major < OLDEST_MAJOR || found.major > newest)
       assertNoObstacles([
         notYetSupported(found.major) ??
-          `it has PostgreSQL ${found.major}, and ${OLDEST_MAJOR} to ${newest} can be followed`,
+          `it has PostgreSQL ${found.major}, and ${OLDEST_MAJOR} to ${newest} can be followed` +
+            (found.major > newest ? `. For this one, main needs: aurora upgrade --to ${found.major}` : ''),
       ]);
     const scope = await scopeOf(source, name, exclusions);
     const relations = await readRelations(source, scope);
@@ -119,7 +124,7 @@ export function checkSource(options: CheckOptions): Promise<Checked> {
         );
         return null;
       });
-    const host = await checkHost(source, { ...options, scope, relations, found });
+    const host = await checkHost(source, { ...options, install, scope, relations, found });
     obstacles.push(...readingObstacles(relations, scope), ...host.obstacles);
     if ((await stateOfLargeObjects(source)) === 'unreadable') obstacles.push(UNREADABLE_OBJECTS.reason);
     const needless = await unmatched(source, exclusions);
@@ -136,7 +141,13 @@ export function checkSource(options: CheckOptions): Promise<Checked> {
         `while this cluster is stopped or behind, the slot keeps WAL without a limit, and can fill the source's disk: ${scope.service.changeSetting('max_slot_wal_keep_size')}`,
     ].flatMap((risk) => (risk ? `warning: ${risk}` : []));
     const notice = [...risks, ...host.notice, ...(await describe(source, scope, relations))];
-    return { systemId: systemId!, database: found.database['datname']!, initdbArgs: host.initdbArgs, notice };
+    return {
+      postgresMajor: newest,
+      systemId: systemId!,
+      database: found.database['datname']!,
+      initdbArgs: host.initdbArgs,
+      notice,
+    };
   });
 }
 
@@ -167,7 +178,9 @@ async function trySchema(
 function settingObstacles(found: Facts, { service, role }: Scope): string[] {
   const database = found.database['datname']!;
   return [
-    found.walLevel !== 'logical' && `wal_level is ${found.walLevel}: ${service.enableLogical}`,
+    found.walLevel !== 'logical' &&
+      !(found.walLevel === 'replica' && majorWith('postgresMajor', found.major)?.decodesOnDemand) &&
+      `wal_level is ${found.walLevel}: ${service.enableLogical}`,
     found.freeSlots < SLOTS &&
       `${SLOTS} free replication slots are needed: ${service.changeSetting('max_replication_slots')}`,
     found.freeSenders < SLOTS &&
@@ -201,7 +214,7 @@ async function unmatched(source: Session, { schemas, tables }: Exclusions): Prom
 /** Looks for the database's locale and extensions on this host. */
 async function checkHost(
   source: Session,
-  options: CheckOptions & { scope: Scope; relations: readonly Relation[]; found: Facts },
+  options: CheckOptions & { install: PgInstall; scope: Scope; relations: readonly Relation[]; found: Facts },
 ): Promise<{ obstacles: string[]; notice: string[]; initdbArgs: string[] }> {
   const { scope, relations, found, install, isNew, ignoresCollations } = options;
   const {

@@ -3,7 +3,8 @@ import { existsSync } from 'node:fs';
 import { setTimeout as sleep } from 'node:timers/promises';
 import type { FollowStatus } from '../../compute/control/status.js';
 import { removalAdvice } from '../../compute/logical/source/publication.js';
-import { findPostgres, postgresOf } from '../../postgres/install.js';
+import { majorWith } from '../../engine/majors.js';
+import { defaultMajor, findPostgres, postgresOf, type PgInstall } from '../../postgres/install.js';
 import { refuseFor } from '../../postgres/needs.js';
 import { readLogicalSource, writeLogicalSource } from '../../compute/replication/logical-source.js';
 import { sourceName } from '../../compute/replication/source.js';
@@ -72,16 +73,21 @@ export async function examineSource(options: StartOptions): Promise<Examined> {
   const exclusions = before && !areExclusionsGiven ? before.exclusions : given;
   const connection = await resolveSource(options.url, options, wantsPassword);
   progress(`checking ${sourceName({ connection })}`);
-  const install = await (isNew
-    ? findPostgres({ bindir: options.pgBindir, user: options.runAs, progress })
-    : postgresOf(Cluster.use(root, ({ manifest }) => manifest.volume)));
+  const installFor = async (sourceMajor: number): Promise<PgInstall> => {
+    if (!isNew) return postgresOf(Cluster.use(root, ({ manifest }) => manifest.volume));
+    // Main's pg_dump reads the schema, and it refuses a later server.
+    const wishes = { bindir: options.pgBindir, user: options.runAs };
+    const served = majorWith('postgresMajor', sourceMajor) ? sourceMajor : 0;
+    const postgresMajor = Math.max(served, (await defaultMajor(wishes)).postgresMajor);
+    return findPostgres({ ...wishes, postgresMajor, progress });
+  };
   const name = isNew ? `${FOLLOWER_SLOT_PREFIX}check` : ownSlot(layout);
   const checked = await checkSource({
     connection,
     name,
     exclusions,
     areExclusionsGiven,
-    install,
+    installFor,
     isNew,
     ignoresCollations,
   });
@@ -105,11 +111,13 @@ export async function startLogical(options: StartOptions): Promise<FollowStatus>
     assertEmpty(layout.root);
     await assertPortFree(options.port, 'Choose another one with -p.');
   }
-  const { connection, exclusions, systemId, database, initdbArgs, notice } = await examineSource(options);
+  const { connection, exclusions, systemId, database, initdbArgs, notice, postgresMajor } =
+    await examineSource(options);
   for (const line of notice) warn(line);
   if (isNew)
     await createCluster({
       ...options,
+      postgresMajor,
       superuser: SUPERUSER,
       authLocal: 'trust',
       authHost: 'scram-sha-256',

@@ -10,15 +10,21 @@ import { ABORT_DROPS, encodeAbort, postgresNow, XactOp } from '../../engine/cont
 import { XLOG_FPI } from '../../engine/copies/subscriptions.js';
 import { DbError } from '../../base/errors.js';
 import { RELSEG_SIZE } from '../../engine/page/constants.js';
-import { SLRU_PAGES_PER_SEGMENT, slruPageOf, XACTS_PER_PAGE } from '../../engine/page/slru.js';
+import {
+  SLRU_DIRECTORY,
+  SLRU_PAGES_PER_SEGMENT,
+  slruPageOf,
+  slruSegmentPath,
+  XACTS_PER_PAGE,
+} from '../../engine/page/slru.js';
 import { FIRST_NORMAL_XID, nextXidPast, xidOf } from '../../engine/page/xid.js';
 import { databaseDrop } from '../../engine/pages/effects/clusterwide.js';
 import { XactStatus } from '../../engine/pages/effects/slru.js';
+import { slruImagesRecord, slruRemovalRecord } from '../../engine/pages/effects/slru-images.js';
 import type { DatabaseEntry, DataDirManifest } from '../../engine/pages/types.js';
 import { BKPIMAGE_APPLY, XLR_SPECIAL_REL_UPDATE } from '../../engine/wal/format.js';
 import { relationPath } from '../../engine/wal/relation-path.js';
 import { ForkNumber, Rmgr, type RelFileLocator } from '../../engine/wal/types.js';
-import { slruSegmentPath } from '../../compute/pagein/page-path.js';
 import { splitPages } from '../../engine/copies/catalog.js';
 import {
   exists,
@@ -55,7 +61,8 @@ export async function* catalogRecords(
   const dataDir = newDir(space);
   const isCarriedOver = keptRelations(space, manifest);
   const [before, after] = [state.checkpoint, control.checkpoint];
-  if (after.nextMulti !== before.nextMulti || after.nextXid < before.nextXid)
+  // The number 0 is skipped.
+  if ((after.nextMulti || 1) !== (before.nextMulti || 1) || after.nextXid < before.nextXid)
     throw unusable('its transaction counters do not continue those of the volume');
   const { directories } = await findDirectories(dataDir, space.to);
   const databases: DatabaseEntry[] = [];
@@ -83,14 +90,20 @@ export async function* catalogRecords(
     if (map) yield record(Rmgr.RelMap, Op.updateMap, words(dbOid, spcOid, map.length), map);
   }
   yield* origins(dataDir, manifest);
+  if (space.from.hasWideMultiOffsets !== space.to.hasWideMultiOffsets) yield* multixacts(dataDir);
 }
 
-/** A relation stays if pg_upgrade has linked its file. That file is empty, so nothing may have been written to it. */
+/**
+ * A relation stays if pg_upgrade has linked its file. That file is empty, so nothing may have been written to it.
+ * PostgreSQL 19 also links pg_largeobject_metadata. Its pg_dump reads that, so it was exported, and is stored like any catalog.
+ */
 function keptRelations(space: Workspace, { relations }: DataDirManifest): (rel: RelFileLocator) => boolean {
   const expected = new Set(space.survey.databases.flatMap(({ dataFiles }) => dataFiles));
+  const catalogs = new Set(space.survey.databases.flatMap(({ catalogFiles }) => catalogFiles));
   const kept = new Set<string>();
   for (const rel of relations) {
     const name = relationPath(rel, ForkNumber.main, space.from);
+    if (catalogs.has(name)) continue;
     const old = statSync(path.join(oldDir(space), name), { throwIfNoEntry: false });
     const now = statSync(path.join(newDir(space), relationPath(rel, ForkNumber.main, space.to)), {
       throwIfNoEntry: false,
@@ -116,12 +129,12 @@ async function* transactions(dataDir: string, state: ControlState, next: number)
   for (let full = state.checkpoint.nextXid; full <= next; full = nextXidPast(full, usableXid(full))) {
     const xid = usableXid(full);
     for (const [slru, rmid] of slrus.slice(0, state.parameters.trackCommitTimestamp ? 2 : 1)) {
-      const pageno = slruPageOf(slru, xid);
-      if (xid === FIRST_NORMAL_XID || pageno !== slruPageOf(slru, xid - 1))
+      const pageno = slruPageOf(slru, xid, state);
+      if (xid === FIRST_NORMAL_XID || pageno !== slruPageOf(slru, xid - 1, state))
         yield record(rmid, Op.zeroPage, words(pageno, 0));
     }
     if (full === next) return;
-    const file = path.join(dataDir, slruSegmentPath('xact', slruPageOf('xact', xid)));
+    const file = path.join(dataDir, slruSegmentPath('xact', slruPageOf('xact', xid, state), state));
     if (!segments.has(file)) segments.set(file, await fs.readFile(file));
     const entry = xid % (XACTS_PER_PAGE * SLRU_PAGES_PER_SEGMENT);
     const isCommitted =
@@ -144,6 +157,19 @@ async function* images(rel: RelFileLocator, { fork, files }: RelationFiles): Asy
         return { ...rel, id, fork, blkno, image, imageInfo: BKPIMAGE_APPLY };
       });
       yield { ...record(Rmgr.XLOG, XLOG_FPI), blocks };
+    }
+  }
+}
+
+/** pg_upgrade has converted both SLRUs, and renumbered the members. The change of the version has their counters. */
+async function* multixacts(dataDir: string): AsyncGenerator<NewRecord> {
+  for (const slru of ['multixact_offsets', 'multixact_members'] as const) {
+    yield slruRemovalRecord(slru);
+    const dir = path.join(dataDir, SLRU_DIRECTORY[slru]);
+    for (const name of (await fs.readdir(dir)).sort()) {
+      const pages = await fs.readFile(path.join(dir, name));
+      if (pages.length > 0)
+        yield slruImagesRecord(slru, Number.parseInt(name, 16) * SLRU_PAGES_PER_SEGMENT, pages);
     }
   }
 }

@@ -3,6 +3,7 @@
  * The tests compare all catalogs before and after an upgrade, to find any other kind.
  */
 import { printable } from '../../base/printable.js';
+import type { Major } from '../../engine/majors.js';
 import type { Wire } from '../../pgwire/client/wire.js';
 import { sql } from '../computes/wire-sql.js';
 
@@ -185,32 +186,44 @@ const UNAFFECTED_EXTENSIONS = [
   'uuid-ossp',
   'vector',
 ];
-/** The functions or operator classes that are not built in, and may fold case in another way. A body can call anything. */
-const mayChange = (catalog: string): string =>
-  `select oid from ${catalog} where oid >= 16384 and (not ${IS_LIBC} or ${LTREE_CHANGES})
-     and oid not in (${inExtensions(catalog, UNAFFECTED_EXTENSIONS)})
+/** The functions or operator classes that are not built in, except those of these extensions. A body can call anything. */
+const ownExcept = (catalog: string, extensions: readonly string[]): string =>
+  `select oid from ${catalog} where oid >= 16384 and oid not in (${inExtensions(catalog, extensions)})
      and not (${IS_LIBC} and oid in (${inExtensions(catalog, ['pg_trgm'])}))`;
-const CHANGING_FUNCTIONS = `${mayChange('pg_proc')}
-  union all select oid from pg_proc where not ${IS_LIBC} and (prorettype = any (${TEXT_SEARCH_TYPES}) or proname ~ '^ts_')`;
-const CHANGING_CLASSES = `${mayChange('pg_opclass')}
-  union all select oid from pg_opclass where not ${IS_LIBC} and opcintype = any (${TEXT_SEARCH_TYPES})`;
+const mayFoldDifferently = (catalog: string): string =>
+  `${ownExcept(catalog, UNAFFECTED_EXTENSIONS)} and (not ${IS_LIBC} or ${LTREE_CHANGES})`;
+const TEXT_SEARCH_FUNCTIONS = `select oid from pg_proc where (prorettype = any (${TEXT_SEARCH_TYPES}) or proname ~ '^ts_')`;
+
+/** `functions` and `classes` return the OIDs of those that change. `hasNewLexemes`: whether stored text search values do. */
+const afterChangeOf = (functions: string, classes: string, hasNewLexemes: string): typeof OF_DATABASE => [
+  [
+    'reindex',
+    `${INDEXES} and (indclass::oid[] && array(${classes}) or ${calls('concat(indexprs, indpred)', functions)})`,
+  ],
+  [
+    'text-search-values',
+    `select format('%s.%I', attrelid::regclass, attname) from pg_attribute join pg_class c on c.oid = attrelid
+       left join pg_attrdef on adrelid = attrelid and adnum = attnum
+     where relkind in ('r', 'm') and relpersistence = 'p' and (${hasNewLexemes} and atttypid in (${WITH_TEXT_SEARCH})
+       or attgenerated = 's' and ${calls('adbin::text', functions)})`,
+  ],
+];
 
 /** From the sections "Migration" of each version's release notes, with those of its minor releases. */
 const RELEASE_NOTES: Readonly<Record<number, typeof OF_DATABASE>> = {
-  18: [
-    [
-      'reindex',
-      `${INDEXES} and (indclass::oid[] && array(${CHANGING_CLASSES})
-         or ${calls('concat(indexprs, indpred)', CHANGING_FUNCTIONS)})`,
-    ],
-    [
-      'text-search-values',
-      `select format('%s.%I', attrelid::regclass, attname) from pg_attribute join pg_class c on c.oid = attrelid
-         left join pg_attrdef on adrelid = attrelid and adnum = attnum
-       where relkind in ('r', 'm') and relpersistence = 'p' and (not ${IS_LIBC} and atttypid in (${WITH_TEXT_SEARCH})
-         or attgenerated = 's' and ${calls('adbin::text', CHANGING_FUNCTIONS)})`,
-    ],
-  ],
+  18: afterChangeOf(
+    `${mayFoldDifferently('pg_proc')} union all ${TEXT_SEARCH_FUNCTIONS} and not ${IS_LIBC}`,
+    `${mayFoldDifferently('pg_opclass')}
+     union all select oid from pg_opclass where not ${IS_LIBC} and opcintype = any (${TEXT_SEARCH_TYPES})`,
+    `not ${IS_LIBC}`,
+  ),
+  // Several stemmers change, the English one too, and so does fuzzystrmatch. Parsing uses the database's locale provider.
+  19: afterChangeOf(
+    `${ownExcept('pg_proc', [...UNAFFECTED_EXTENSIONS.filter((name) => name !== 'fuzzystrmatch'), 'ltree'])}
+     union all ${TEXT_SEARCH_FUNCTIONS}`,
+    `${ownExcept('pg_opclass', [...UNAFFECTED_EXTENSIONS, 'ltree'])} and not ${IS_LIBC}`,
+    'true',
+  ),
 };
 
 /** The indexes that compare text by an ICU locale, with that locale. */
@@ -228,14 +241,19 @@ export function cautionOf(kind: Kind, database: string | null, objects: readonly
 export async function databaseCautions(
   wire: Wire,
   database: string,
-  { from, to }: { readonly from: number; readonly to: number },
+  { from, to }: { readonly from: Major; readonly to: Major },
 ): Promise<UpgradeCaution[]> {
   const notes = Object.entries(RELEASE_NOTES).flatMap(([major, checks]) =>
-    from < Number(major) && Number(major) <= to ? checks : [],
+    from.postgresMajor < Number(major) && Number(major) <= to.postgresMajor ? checks : [],
+  );
+  const checks = [...notes, ...OF_DATABASE].filter(
+    ([kind]) => kind !== 'extended-statistics' || !to.keepsExtendedStatistics,
   );
   const cautions: UpgradeCaution[] = [];
-  for (const [kind, query] of [...notes, ...OF_DATABASE])
+  for (const [kind, ofKind] of Map.groupBy(checks, ([one]) => one)) {
+    const query = ofKind.map(([, text]) => `(${text})`).join(' union ');
     cautions.push(...cautionOf(kind, database, await namesFrom(wire, query)));
+  }
   return cautions;
 }
 

@@ -59,7 +59,6 @@ interface Session {
 
 /** Throws SQL_FAILED, PSQL_CONNECT. */
 export async function surveyOf(server: DefaultServer, from: Major, to: Major): Promise<Survey> {
-  const majors = { from: from.postgresMajor, to: to.postgresMajor };
   const found = await readServer({
     inSession: <T>(database: Database | null, work: (session: Session) => Promise<T>) =>
       inSession(server, database?.name ?? null, async (wire) => {
@@ -84,7 +83,7 @@ export async function surveyOf(server: DefaultServer, from: Major, to: Major): P
         dataFiles: files.flatMap(([file, isValid, isData]) =>
           isData === 't' && isValid === 't' ? file! : [],
         ),
-        cautions: await databaseCautions(wire, name, majors),
+        cautions: await databaseCautions(wire, name, { from, to }),
       };
     },
     inExpressions: true,

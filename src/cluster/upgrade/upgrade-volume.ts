@@ -206,7 +206,8 @@ async function store(root: string, volumeId: string, space: Workspace, timeoutMs
 
 /**
  * Adds to postgresql.conf the lines of our template that the old version did not know, if it has the template, and the
- * limit of replication origins, if another setting has become that. Null: there is nothing to add.
+ * limit of replication origins, if another setting has become that. Removes the template's lines that the new version
+ * does not know; a user's own were obstacles. Null: nothing changes.
  */
 async function withNewSettings(
   files: DataDirFrame['files'],
@@ -215,7 +216,10 @@ async function withNewSettings(
   const name = 'postgresql.conf';
   const content = files.find((file) => file.name === name)?.content;
   if (!content) return null;
-  const own = confEntries(content.toString()).map((entry) => entry.name);
+  const text = content.toString('latin1');
+  const entries = confEntries(text);
+  const own = entries.map((entry) => entry.name);
+  const removed = entries.flatMap((entry) => (to.unknownSettings.includes(entry.name) ? entry.index : []));
   const template = content.includes('\n# OPENAURORA\n') ? await templateFor(to, name) : '';
   const lines = template.split('\n');
   const added = confEntries(template)
@@ -224,7 +228,7 @@ async function withNewSettings(
   const { originsMax } = survey.leftOut;
   if (from.originsSetting !== to.originsSetting && originsMax > DEFAULT_ORIGINS)
     added.push(`\n${to.originsSetting} = ${originsMax}`);
-  return added.length === 0
-    ? null
-    : { name, content: Buffer.concat([content, Buffer.from(`${added.join('')}\n`)]) };
+  if (added.length + removed.length === 0) return null;
+  const kept = text.split('\n').filter((_, index) => !removed.includes(index));
+  return { name, content: Buffer.from(`${kept.join('\n')}${added.join('')}\n`, 'latin1') };
 }

@@ -77,9 +77,9 @@ export async function checkPromotion(
   if (!(isForced && role?.isSuperuser))
     assertNone(superuserObstacles(config.superuser, role), 'Correct it on the source, and try again.');
 
-  const { parameters } = await reader.read('the control state', (node) => node.controlState({ lsn: end }));
+  const state = await reader.read('the control state', (node) => node.controlState({ lsn: end }));
   const local = await readLocalFiles(config.followDir);
-  const { values, notice } = await keptParameters(parameters, { files: frame.files, local }, secret);
+  const { values, notice } = await keptParameters(state, { files: frame.files, local }, secret);
   const { source } = run.follower;
   const lost = source?.isCluster ? [] : stillLeftOut(withLocalFiles(frame.files, local), values);
   const changed =

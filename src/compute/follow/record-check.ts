@@ -25,7 +25,7 @@ export class RecordCheck {
   check({ memory, at, length, startLsn, endLsn, postgresMajor }: RecordSequence): void {
     if (postgresMajor !== this.postgresMajor)
       throw new DbError('VOLUME_OTHER_POSTGRES', `the source was upgraded to PostgreSQL ${postgresMajor}`);
-    if (this.plain.read(memory.words, at, length)) return;
+    if (this.plain.read(memory.words, at, length, { postgresMajor })) return;
     const raw = memory.bytes.subarray(at, at + length);
     const rec = decodeRecord(raw, startLsn, endLsn, { crc: false, postgresMajor });
     assertReplayable(rec);

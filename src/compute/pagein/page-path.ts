@@ -1,4 +1,4 @@
-/** Paths in a data directory, and the relations and SLRUs that they stand for, translated both ways. */
+/** Paths in a data directory, and the relations and SLRUs that they stand for. */
 import { DbError } from '../../base/errors.js';
 import { MAJORS } from '../../engine/majors.js';
 import { RELSEG_SIZE } from '../../engine/page/constants.js';
@@ -6,7 +6,7 @@ import { ForkNumber, type RelFileLocator } from '../../engine/wal/types.js';
 import {
   SLRU_DIRECTORY,
   SLRU_PAGES_PER_SEGMENT,
-  slruSegmentName,
+  SLRU_SEGMENT_NAME,
   type SlruName,
 } from '../../engine/page/slru.js';
 import { DEFAULT_TABLESPACE, GLOBAL_TABLESPACE } from '../../engine/wal/relation-path.js';
@@ -26,8 +26,7 @@ const VERSIONS = MAJORS.map(({ postgresMajor, catalogVersion }) => `${postgresMa
 const RELATION = new RegExp(
   `^(?:global|base/(?<db>\\d+)|pg_tblspc/(?<spc>\\d+)/PG_(?:${VERSIONS})/(?<spcDb>\\d+))/(?<rel>\\d+)(?:_(?<fork>fsm|vm|init))?(?:\\.(?<seg>\\d+))?$`,
 );
-const SLRU =
-  /^(?<dir>pg_xact|pg_multixact\/offsets|pg_multixact\/members|pg_commit_ts)\/(?<seg>[0-9A-F]{4,6})$/;
+const SLRU = /^(?<dir>pg_xact|pg_multixact\/offsets|pg_multixact\/members|pg_commit_ts)\/(?<seg>\w+)$/;
 
 /** Every layer of a page read parses its path, so recent results are kept. */
 const parsed = new Map<string, FileContents>();
@@ -61,15 +60,11 @@ function parse(relPath: string): FileContents {
     return { kind: 'relation', rel, fork, firstBlock: Number(relation['seg'] ?? 0) * RELSEG_SIZE };
   }
   const slru = SLRU.exec(relPath)?.groups;
-  if (slru) {
+  if (slru && SLRU_SEGMENT_NAME.test(slru['seg']!)) {
     const name = (Object.keys(SLRU_DIRECTORY) as SlruName[]).find(
       (key) => SLRU_DIRECTORY[key] === slru['dir'],
     )!;
     return { kind: 'slru', slru: name, firstBlock: parseInt(slru['seg']!, 16) * SLRU_PAGES_PER_SEGMENT };
   }
   throw new DbError('COMPUTE_BAD_PATH', `not a relation or SLRU file of a data directory: "${relPath}"`);
-}
-
-export function slruSegmentPath(slru: SlruName, pageno: number): string {
-  return `${SLRU_DIRECTORY[slru]}/${slruSegmentName(pageno)}`;
 }

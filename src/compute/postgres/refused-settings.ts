@@ -39,11 +39,13 @@ export interface RefusedSetting {
   readonly hint: string;
 }
 
+const isOn = (value: string): boolean => !['off', 'false', 'no', '0'].includes(value);
+
 /** Values that are refused explicitly, because a user would notice too late that they do not work. */
 export const REFUSED_SETTINGS: readonly RefusedSetting[] = [
   {
     name: 'archive_mode',
-    refuses: (value) => !['off', 'false', 'no', '0'].includes(value),
+    refuses: isOn,
     instead: 'off',
     why: 'a compute does not keep the WAL: segments that it had not archived when it ended would be missing from the archive, and WAL that no write quorum has would be in it',
     hint: 'The storage nodes keep the WAL. Backups are made with pg_basebackup -X stream, or pg_dump.',
@@ -54,6 +56,13 @@ export const REFUSED_SETTINGS: readonly RefusedSetting[] = [
     instead: 'worker',
     why: 'its reads would not see pages that are still in storage',
     hint: 'Use worker or sync.',
+  },
+  {
+    name: 'ssl_sni',
+    refuses: isOn,
+    instead: 'off',
+    why: 'the volume does not keep pg_hosts.conf and its certificates, and a gateway would show another certificate than the server',
+    hint: 'Use ssl_cert_file, with a certificate for all host names.',
   },
   {
     name: 'wal_level',

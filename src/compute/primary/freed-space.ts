@@ -15,7 +15,7 @@ import { BLCKSZ, RELSEG_SIZE } from '../../engine/page/constants.js';
 import { FSM_SLOTS, fsmPath, heapPageCategory, setCategories } from '../../engine/page/fsm.js';
 import { ForkCursor } from '../../engine/pages/rows/packed-forks.js';
 import type { DatabaseEntry } from '../../engine/pages/types.js';
-import { HEAP2_OP, PRUNE_FLAG } from '../../engine/redo/heap-records.js';
+import { HEAP2_OP, PRUNE_FLAG, pruneFlags } from '../../engine/redo/heap-records.js';
 import { recordsBackwards, type LogPart } from '../../engine/wal/backwards.js';
 import { databaseDir, relationPath } from '../../engine/wal/relation-path.js';
 import { ForkNumber, Rmgr, type RelFileLocator, type WalRecord } from '../../engine/wal/types.js';
@@ -257,7 +257,8 @@ export async function freedBeforeCrash(
     // After an instant restore, each sample could cost a pack of the backups, and the start would wait for all.
     if (statuses.some(({ restoring }) => restoring)) return new Map();
     const start = lsn(Math.max(0, ...statuses.map(({ logStart }) => logStart)));
-    return await freedBlocks({ start, end: recoveryLsn, segmentSize: state.segmentSize, read }, log, enough);
+    const { segmentSize, postgresMajor } = state;
+    return await freedBlocks({ start, end: recoveryLsn, segmentSize, postgresMajor, read }, log, enough);
   } catch (err) {
     log.warn({ err: errorMessage(err) }, 'could not search the WAL for freed space');
     return new Map();
@@ -307,6 +308,6 @@ function prunes(rmid: number, info: number): boolean {
   return rmid === Rmgr.Heap2 && PRUNES.includes(info & 0x70);
 }
 
-function frees({ rmid, info, mainData }: WalRecord): boolean {
-  return prunes(rmid, info) && ((mainData[1] ?? 0) & FREES) !== 0;
+function frees(rec: WalRecord): boolean {
+  return prunes(rec.rmid, rec.info) && (pruneFlags(rec) & FREES) !== 0;
 }

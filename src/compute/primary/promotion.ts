@@ -44,7 +44,7 @@ export async function completePromotion(context: RunContext, epoch: BegunEpoch):
         : []),
     ];
     const own = { files: frame.files, local: await readLocalFiles(followDir) };
-    const { local } = await keptParameters(state.parameters, own, secret);
+    const { local } = await keptParameters(state, own, secret);
     const records = [
       // Only a forced promotion gets here with a superuser that cannot log in.
       ...(await loginRecords(copy.catalogs, config.superuser)),

@@ -42,7 +42,7 @@ export function makeStartPoint(state: ControlState, recoveryLsn: Lsn, timeSecond
     info: XLOG_CHECKPOINT_SHUTDOWN,
     xid: 0,
     prevLsn: state.lastRecordLsn,
-    mainData: encodeCheckpoint(checkpoint),
+    mainData: encodeCheckpoint(checkpoint, state),
   });
   const placed = placeRecord(raw, recoveryLsn, pageIdentity(state));
   const controlFile = buildControlFile(state, { checkpointLsn: recordLsn, checkpoint, timeSeconds });

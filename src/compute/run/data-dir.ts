@@ -14,7 +14,7 @@ import { isLaterHistory } from '../../engine/copies/timeline.js';
 import { DbError } from '../../base/errors.js';
 import type { Lsn } from '../../engine/lsn.js';
 import { majorOf, type OfMajorVersion } from '../../engine/majors.js';
-import { SLRU_PAGES_PER_SEGMENT, type SlruName } from '../../engine/page/slru.js';
+import { SLRU_PAGES_PER_SEGMENT, slruSegmentPath, type SlruName } from '../../engine/page/slru.js';
 import { ForkCursor, PACKED_FORK } from '../../engine/pages/rows/packed-forks.js';
 import type { DatabaseEntry, DataDirFrame, PackedManifest, RelationFork } from '../../engine/pages/types.js';
 import { databaseDir, GLOBAL_TABLESPACE, tablespaceVersionDir } from '../../engine/wal/relation-path.js';
@@ -27,7 +27,6 @@ import {
   type DatabaseDirectoriesOptions,
 } from '../pagein/database-directories.js';
 import { LocalFiles, RemoteFiles } from '../pagein/files.js';
-import { slruSegmentPath } from '../pagein/page-path.js';
 import type { PgInstall } from '../../postgres/install.js';
 import { readUnchanged, type Position } from '../nodes/unchanged.js';
 import type { RunContext } from './context.js';
@@ -152,7 +151,7 @@ export function slruFiles({ manifest, state }: Pick<FrameInput, 'manifest' | 'st
     );
   const ends = new Map<string, { slru: SlruName; last: number }>();
   const cover = (slru: SlruName, pageno: number): void => {
-    const path = slruSegmentPath(slru, pageno);
+    const path = slruSegmentPath(slru, pageno, state);
     const known = ends.get(path);
     if (!known || known.last < pageno) ends.set(path, { slru, last: pageno });
   };

@@ -5,8 +5,9 @@
 import { promises as fs } from 'node:fs';
 import os from 'node:os';
 import path from 'node:path';
-import type { ControlParameters } from '../../engine/control/index.js';
+import type { ControlState } from '../../engine/control/index.js';
 import type { Copy } from '../../engine/copies/inherited.js';
+import { majorOf } from '../../engine/majors.js';
 import { writeFiles } from '../files/file-bundle.js';
 import { openBundle } from '../files/named-bundles.js';
 import { confEntries, isInclude, settingValues } from '../files/named-files.js';
@@ -23,7 +24,6 @@ const DEFAULTS: Readonly<Record<string, string>> = {
   max_worker_processes: '8',
   max_wal_senders: '10',
   max_prepared_transactions: '0',
-  max_locks_per_transaction: '64',
   wal_level: 'replica',
   track_commit_timestamp: 'off',
 };
@@ -39,10 +39,15 @@ export interface KeptParameters {
 
 /** A value that was set here while the volume followed stays. `files`: the volume's. */
 export async function keptParameters(
-  parameters: ControlParameters,
+  state: Pick<ControlState, 'parameters' | 'postgresMajor'>,
   { files, local }: { files: Files; local: Files },
   secret: Buffer,
 ): Promise<KeptParameters> {
+  const { parameters } = state;
+  const defaults: typeof DEFAULTS = {
+    ...DEFAULTS,
+    max_locks_per_transaction: String(majorOf(state).defaultLocks),
+  };
   const theirs = {
     ...limitSettings(parameters),
     wal_level: parameters.walLevel === WAL_LEVEL_LOGICAL ? 'logical' : 'replica',
@@ -53,7 +58,7 @@ export async function keptParameters(
   const raised: string[] = [];
   const notice: string[] = [];
   for (const [name, value] of Object.entries(theirs)) {
-    const ours = values.get(name) ?? DEFAULTS[name]!;
+    const ours = values.get(name) ?? defaults[name]!;
     if (rank(ours) < rank(value) && values.get(name) === copied.get(name)) {
       raised.push(settingLine(name, value));
       values.set(name, value);

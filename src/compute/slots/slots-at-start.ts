@@ -46,13 +46,14 @@ export async function slotsAtStart(
   const logs = await nodeLogs(links);
   // A voter that is away may still have the WAL.
   const isAllKnown = logs.length >= knownQuorum({ config, links }).voters.length;
+  const { decodesOnDemand, slotLostByWalLevel } = majorOf(config);
   const slots = stored
     .filter(({ isPersistent }) => isPersistent)
     .map((slot) => {
       if (slot.restartLsn === INVALID_LSN) return slot;
       // A release without slot support has run since, and its WAL cannot be decoded.
-      if (slot.isLogical && parameters.walLevel < WAL_LEVEL_LOGICAL)
-        return lostSlot(slot, majorOf(config).slotLostByWalLevel);
+      if (slot.isLogical && parameters.walLevel < WAL_LEVEL_LOGICAL && !decodesOnDemand)
+        return lostSlot(slot, slotLostByWalLevel);
       const isGone = isAllKnown && logs.every(({ logStart }) => logStart > firstNeeded(slot, segmentSize));
       return isGone ? lostSlot(slot, SlotLoss.logRemoved) : slot;
     });
@@ -83,7 +84,8 @@ export async function settingsForSlots(
     settingAtStart(install, dataDir, settings, name).catch(() => null);
   const [level, capacity] = await Promise.all([own('wal_level'), own('max_replication_slots')]);
   const logical = slots.filter(({ isLogical }) => isLogical).map(({ name }) => name);
-  if (logical.length > 0 && level !== 'logical') {
+  const { decodesOnDemand } = majorOf({ postgresMajor: Number.parseInt(install.version, 10) });
+  if (logical.length > 0 && level !== 'logical' && !decodesOnDemand) {
     result.settings['wal_level'] = 'logical';
     result.raised.push(
       `wal_level stays logical for the slots ${logical.join(', ')}: drop them, then restart`,

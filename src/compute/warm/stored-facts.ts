@@ -1,5 +1,6 @@
 /** Reads from storage what the checked mode's proofs need: the outcomes of transactions, slots, and the table of each index. */
 import { cached } from '../../base/cached.js';
+import { readU64 } from '../../engine/control/checkpoint.js';
 import { parseRelmap } from '../../engine/control/relmap.js';
 import { catalogXminOf, decodeSlots, SLOTS_FILE } from '../../engine/control/slots.js';
 import { parseTwoPhaseState } from '../../engine/control/twophase.js';
@@ -7,7 +8,8 @@ import { tuplesOf } from '../../engine/copies/catalog.js';
 import type { Lsn } from '../../engine/lsn.js';
 import {
   MEMBERS_PER_PAGE,
-  OFFSETS_PER_PAGE,
+  offsetBytes,
+  slruEntriesPerPage,
   slruPageOf,
   XACTS_PER_PAGE,
   type SlruName,
@@ -53,7 +55,7 @@ export class StoredFacts implements Transactions {
     private readonly reader: ReadRouter,
     readonly lsn: Lsn,
     private readonly frame: DataDirFrame,
-    start: JudgedVolume,
+    private readonly start: JudgedVolume,
   ) {
     const states = frame.twoPhase.map(({ data }) => parseTwoPhaseState(data, 'in the volume', start));
     this.prepared = new Set(states.flatMap(({ xid, subxacts }) => [xid, ...subxacts]));
@@ -81,11 +83,15 @@ export class StoredFacts implements Transactions {
   }
 
   async membersOf(multixact: number): Promise<Member[]> {
-    const offsetOf = async (id: number): Promise<number> =>
-      (await this.slruPage('multixact_offsets', id)).readUInt32LE(4 * (id % OFFSETS_PER_PAGE));
+    const bytes = offsetBytes(this.start);
+    const offsetOf = async (id: number): Promise<number> => {
+      const page = await this.slruPage('multixact_offsets', id);
+      const at = bytes * (id % slruEntriesPerPage('multixact_offsets', this.start));
+      return bytes === 4 ? page.readUInt32LE(at) : readU64(page, at);
+    };
     const [first, end] = [await offsetOf(multixact), await offsetOf((multixact + 1) >>> 0 || 1)];
     const members: Member[] = [];
-    for (let offset = first; offset !== end; offset = (offset + 1) >>> 0) {
+    for (let offset = first; offset !== end; offset = (offset + 1) % 2 ** (8 * bytes)) {
       const page = await this.slruPage('multixact_members', offset);
       const group = Math.floor((offset % MEMBERS_PER_PAGE) / GROUP.members) * GROUP.bytes;
       const within = offset % GROUP.members;
@@ -148,7 +154,7 @@ export class StoredFacts implements Transactions {
 
   /** The page with this entry. */
   private slruPage(slru: SlruName, id: number): Promise<Buffer> {
-    const run = { slru, pageno: slruPageOf(slru, id), count: 1, lsn: this.lsn };
+    const run = { slru, pageno: slruPageOf(slru, id, this.start), count: 1, lsn: this.lsn };
     return cached(this.slruPages, `${slru} ${run.pageno}`, () =>
       this.reader.read(slru, (node) => node.getSlruPages(run)),
     );

@@ -6,8 +6,9 @@
  * follow each commit.
  */
 import { errorMessage } from '../../base/errors.js';
+import { majorOf } from '../majors.js';
 import { Rmgr, type WalRecord } from '../wal/types.js';
-import { CHECKPOINT_SIZE, parseCheckpoint } from './checkpoint.js';
+import { parseCheckpoint } from './checkpoint.js';
 import {
   MultiXactOp,
   offsetsPageInitialisedBy,
@@ -18,7 +19,7 @@ import {
 import { RecordReader } from './record-reader.js';
 import type { CheckPoint, ControlState } from './state.js';
 import { parseAssignment, parsePrepare, parseXactEnd, XACT_OPMASK, XactOp } from './xact-record.js';
-import { fullXidNear, multiPrecedes, nextXidPast, xidOf, xidPrecedes } from '../page/xid.js';
+import { fullXidNear, multiPrecedes, nextMultiXid, nextXidPast, xidOf, xidPrecedes } from '../page/xid.js';
 import { applyNoop, XLOG_NOOP } from './major-change.js';
 
 export const XlogOp = {
@@ -29,6 +30,7 @@ export const XlogOp = {
   fpwChange: 0x80,
   endOfRecovery: 0x90,
   checkpointRedo: 0xe0,
+  logicalDecodingChange: 0xf0,
 } as const;
 const CLOG_TRUNCATE = 0x10;
 const COMMIT_TS_TRUNCATE = 0x10;
@@ -78,12 +80,12 @@ function advanceXlog(state: ControlState, rec: WalRecord): void {
       return;
     case XlogOp.parameterChange:
       return parameterChange(state, rec);
-    case XlogOp.fpwChange: {
-      const r = new RecordReader(rec, 'FPW_CHANGE');
-      cp.fullPageWrites = r.u8() !== 0;
-      r.end();
+    case XlogOp.fpwChange:
+      cp.fullPageWrites = onlyFlag(rec, 'FPW_CHANGE');
       return;
-    }
+    case XlogOp.logicalDecodingChange:
+      cp.logicalDecoding = onlyFlag(rec, 'LOGICAL_DECODING_STATUS_CHANGE');
+      return;
     case XlogOp.endOfRecovery: {
       const r = new RecordReader(rec, 'END_OF_RECOVERY');
       r.skip(8);
@@ -105,11 +107,10 @@ function advanceXlog(state: ControlState, rec: WalRecord): void {
  * values are lower bounds.
  */
 function checkpointRecord(state: ControlState, rec: WalRecord, online: boolean): void {
-  if (rec.mainData.length !== CHECKPOINT_SIZE)
-    throw new RecordReader(rec, 'CHECKPOINT').bad(
-      `${rec.mainData.length} bytes of main data, not ${CHECKPOINT_SIZE}`,
-    );
-  const said = checkpointIn(rec);
+  const { size } = majorOf(state).checkpoint;
+  if (rec.mainData.length !== size)
+    throw new RecordReader(rec, 'CHECKPOINT').bad(`${rec.mainData.length} bytes of main data, not ${size}`);
+  const said = checkpointIn(rec, state);
   const cp = state.checkpoint;
   cp.redo = said.redo;
   cp.time = said.time;
@@ -120,7 +121,7 @@ function checkpointRecord(state: ControlState, rec: WalRecord, online: boolean):
   cp.oldestActiveXid = said.oldestActiveXid;
   if (online) {
     cp.nextXid = Math.max(cp.nextXid, said.nextXid);
-    advanceNextMulti(cp, said.nextMulti, said.nextMultiOffset);
+    advanceNextMulti(state, said.nextMulti, said.nextMultiOffset);
     if (xidPrecedes(cp.oldestXid, said.oldestXid)) setOldestXid(cp, said.oldestXid, said.oldestXidDb);
     if (state.parameters.trackCommitTimestamp && said.oldestCommitTsXid !== 0) {
       if (xidPrecedes(cp.oldestCommitTsXid, said.oldestCommitTsXid))
@@ -129,6 +130,8 @@ function checkpointRecord(state: ControlState, rec: WalRecord, online: boolean):
         cp.newestCommitTsXid = said.newestCommitTsXid;
     }
   } else {
+    // An online checkpoint has the value of its beginning, which a record since then may have changed.
+    if (said.logicalDecoding !== undefined) cp.logicalDecoding = said.logicalDecoding;
     cp.nextXid = said.nextXid;
     cp.nextOid = said.nextOid;
     cp.nextMulti = said.nextMulti;
@@ -145,9 +148,9 @@ function checkpointRecord(state: ControlState, rec: WalRecord, online: boolean):
 }
 
 /** Adds the record to the errors of parseCheckpoint(), which does not know where its bytes come from. */
-function checkpointIn(rec: WalRecord): CheckPoint {
+function checkpointIn(rec: WalRecord, state: ControlState): CheckPoint {
   try {
-    return parseCheckpoint(rec.mainData);
+    return parseCheckpoint(rec.mainData, state);
   } catch (err) {
     throw new RecordReader(rec, 'CHECKPOINT').bad(errorMessage(err));
   }
@@ -229,26 +232,34 @@ function advanceMultiXact(state: ControlState, rec: WalRecord): void {
       return;
     }
     case MultiXactOp.createId: {
-      const created = parseMultiXactCreate(rec);
-      const initialised = offsetsPageInitialisedBy(created.multi, tracked);
+      const created = parseMultiXactCreate(rec, state);
+      const initialised = offsetsPageInitialisedBy(created.multi, state);
       tracked.preInitialized = initialised ?? -1;
       if (initialised !== null) tracked.lastInitialized = initialised;
-      const { multi, offset, xids } = created;
-      advanceNextMulti(cp, (multi + 1) >>> 0, (offset + xids.length) >>> 0);
+      const { multi, endOffset, xids } = created;
+      // Before PostgreSQL 19, the counter passes through 0, which is then skipped.
+      const next = majorOf(state).hasWideMultiOffsets ? nextMultiXid(multi) : (multi + 1) >>> 0;
+      advanceNextMulti(state, next, endOffset);
       return passAll(cp, xids);
     }
     case MultiXactOp.truncateId: {
-      const truncated = parseMultiXactTruncate(rec);
-      cp.oldestMulti = truncated.endOffset;
+      const truncated = parseMultiXactTruncate(rec, state);
+      cp.oldestMulti = truncated.oldestMulti;
       cp.oldestMultiDb = truncated.oldestMultiDb;
       return;
     }
   }
 }
 
-function advanceNextMulti(cp: CheckPoint, multi: number, offset: number): void {
+function advanceNextMulti(state: ControlState, multi: number, offset: number): void {
+  const cp = state.checkpoint;
   if (multiPrecedes(cp.nextMulti, multi)) cp.nextMulti = multi;
-  if (multiPrecedes(cp.nextMultiOffset, offset)) cp.nextMultiOffset = offset;
+  if (
+    majorOf(state).hasWideMultiOffsets
+      ? cp.nextMultiOffset < offset
+      : multiPrecedes(cp.nextMultiOffset, offset)
+  )
+    cp.nextMultiOffset = offset;
 }
 
 function clogTruncate(cp: CheckPoint, rec: WalRecord): void {
@@ -280,6 +291,13 @@ function runningXacts(cp: CheckPoint, rec: WalRecord): void {
   r.end();
   const full = fullXidNear(cp.nextXid, next);
   if (full > cp.nextXid) cp.nextXid = full;
+}
+
+function onlyFlag(rec: WalRecord, name: string): boolean {
+  const r = new RecordReader(rec, name);
+  const value = r.u8() !== 0;
+  r.end();
+  return value;
 }
 
 function onlyU32(rec: WalRecord, name: string): number {

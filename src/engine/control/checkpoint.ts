@@ -1,66 +1,70 @@
 /**
- * PostgreSQL's CheckPoint struct (catalog/pg_control.h, 18): main data of CHECKPOINT_SHUTDOWN and
- * CHECKPOINT_ONLINE records, and a part of pg_control. 88 bytes, little-endian, zero padding:
- *    0 redo lsn            8 ThisTimeLineID u32    12 PrevTimeLineID u32     16 fullPageWrites bool   20 wal_level i32
- *   24 nextXid fxid       32 nextOid u32           36 nextMulti u32          40 nextMultiOffset u32
- *   44 oldestXid u32      48 oldestXidDB u32       52 oldestMulti u32        56 oldestMultiDB u32     64 time i64
- *   72 oldestCommitTsXid  76 newestCommitTsXid     80 oldestActiveXid u32
+ * PostgreSQL's CheckPoint struct (catalog/pg_control.h): main data of CHECKPOINT_SHUTDOWN and CHECKPOINT_ONLINE records,
+ * and a part of pg_control. It is little-endian, with zero padding. majors.ts says where each line begins:
+ *   redo lsn, ThisTimeLineID u32, PrevTimeLineID u32, fullPageWrites bool, wal_level i32, logicalDecodingEnabled bool (19)
+ *   nextXid fxid, nextOid u32, nextMulti u32, nextMultiOffset u32 (u64 in 19)
+ *   oldestXid u32, oldestXidDB u32, oldestMulti u32, oldestMultiDB u32
+ *   time i64, oldestCommitTsXid u32, newestCommitTsXid u32, oldestActiveXid u32
  */
 import { DbError } from '../../base/errors.js';
 import { readLsn, writeLsn, type Lsn } from '../lsn.js';
+import { majorOf, type OfMajorVersion } from '../majors.js';
 import type { CheckPoint, ControlState } from './state.js';
 
-export const CHECKPOINT_SIZE = 88;
 const TWO_32 = 0x1_0000_0000;
+const LOGICAL_DECODING_AT = 24;
 
-/** Parses 88 bytes at `at`. Throws REDO_BAD_RECORD when they are not there or hold a number beyond 2^53. */
-export function parseCheckpoint(buf: Buffer, at = 0): CheckPoint {
-  if (buf.length - at < CHECKPOINT_SIZE)
-    throw new DbError(
-      'REDO_BAD_RECORD',
-      `checkpoint: need ${CHECKPOINT_SIZE} bytes, have ${buf.length - at}`,
-    );
+/** Parses the first bytes of `buf`. Throws REDO_BAD_RECORD when they are not there or hold a number beyond 2^53. */
+export function parseCheckpoint(buf: Buffer, of: OfMajorVersion): CheckPoint {
+  const { checkpoint, decodesOnDemand, hasWideMultiOffsets } = majorOf(of);
+  const { size, nextXidAt, oldestXidAt, timeAt } = checkpoint;
+  if (buf.length < size)
+    throw new DbError('REDO_BAD_RECORD', `checkpoint: need ${size} bytes, have ${buf.length}`);
   return {
-    redo: readLsn(buf, at),
-    thisTimeLineId: buf.readUInt32LE(at + 8),
-    prevTimeLineId: buf.readUInt32LE(at + 12),
-    fullPageWrites: buf[at + 16] !== 0,
-    walLevel: buf.readInt32LE(at + 20),
-    nextXid: readU64(buf, at + 24),
-    nextOid: buf.readUInt32LE(at + 32),
-    nextMulti: buf.readUInt32LE(at + 36),
-    nextMultiOffset: buf.readUInt32LE(at + 40),
-    oldestXid: buf.readUInt32LE(at + 44),
-    oldestXidDb: buf.readUInt32LE(at + 48),
-    oldestMulti: buf.readUInt32LE(at + 52),
-    oldestMultiDb: buf.readUInt32LE(at + 56),
-    time: readU64(buf, at + 64),
-    oldestCommitTsXid: buf.readUInt32LE(at + 72),
-    newestCommitTsXid: buf.readUInt32LE(at + 76),
-    oldestActiveXid: buf.readUInt32LE(at + 80),
+    redo: readLsn(buf, 0),
+    thisTimeLineId: buf.readUInt32LE(8),
+    prevTimeLineId: buf.readUInt32LE(12),
+    fullPageWrites: buf[16] !== 0,
+    walLevel: buf.readInt32LE(20),
+    ...(decodesOnDemand && { logicalDecoding: buf[LOGICAL_DECODING_AT] !== 0 }),
+    nextXid: readU64(buf, nextXidAt),
+    nextOid: buf.readUInt32LE(nextXidAt + 8),
+    nextMulti: buf.readUInt32LE(nextXidAt + 12),
+    nextMultiOffset: hasWideMultiOffsets ? readU64(buf, nextXidAt + 16) : buf.readUInt32LE(nextXidAt + 16),
+    oldestXid: buf.readUInt32LE(oldestXidAt),
+    oldestXidDb: buf.readUInt32LE(oldestXidAt + 4),
+    oldestMulti: buf.readUInt32LE(oldestXidAt + 8),
+    oldestMultiDb: buf.readUInt32LE(oldestXidAt + 12),
+    time: readU64(buf, timeAt),
+    oldestCommitTsXid: buf.readUInt32LE(timeAt + 8),
+    newestCommitTsXid: buf.readUInt32LE(timeAt + 12),
+    oldestActiveXid: buf.readUInt32LE(timeAt + 16),
   };
 }
 
-/** The 88 bytes of a checkpoint. */
-export function encodeCheckpoint(cp: CheckPoint): Buffer {
-  const buf = Buffer.alloc(CHECKPOINT_SIZE);
+export function encodeCheckpoint(cp: CheckPoint, of: OfMajorVersion): Buffer {
+  const { checkpoint, decodesOnDemand, hasWideMultiOffsets } = majorOf(of);
+  const { size, nextXidAt, oldestXidAt, timeAt } = checkpoint;
+  const buf = Buffer.alloc(size);
   writeLsn(buf, cp.redo, 0);
   buf.writeUInt32LE(cp.thisTimeLineId, 8);
   buf.writeUInt32LE(cp.prevTimeLineId, 12);
   buf[16] = cp.fullPageWrites ? 1 : 0;
   buf.writeInt32LE(cp.walLevel, 20);
-  writeU64(buf, cp.nextXid, 24);
-  buf.writeUInt32LE(cp.nextOid, 32);
-  buf.writeUInt32LE(cp.nextMulti, 36);
-  buf.writeUInt32LE(cp.nextMultiOffset, 40);
-  buf.writeUInt32LE(cp.oldestXid, 44);
-  buf.writeUInt32LE(cp.oldestXidDb, 48);
-  buf.writeUInt32LE(cp.oldestMulti, 52);
-  buf.writeUInt32LE(cp.oldestMultiDb, 56);
-  writeU64(buf, cp.time, 64);
-  buf.writeUInt32LE(cp.oldestCommitTsXid, 72);
-  buf.writeUInt32LE(cp.newestCommitTsXid, 76);
-  buf.writeUInt32LE(cp.oldestActiveXid, 80);
+  if (decodesOnDemand && cp.logicalDecoding) buf[LOGICAL_DECODING_AT] = 1;
+  writeU64(buf, cp.nextXid, nextXidAt);
+  buf.writeUInt32LE(cp.nextOid, nextXidAt + 8);
+  buf.writeUInt32LE(cp.nextMulti, nextXidAt + 12);
+  if (hasWideMultiOffsets) writeU64(buf, cp.nextMultiOffset, nextXidAt + 16);
+  else buf.writeUInt32LE(cp.nextMultiOffset, nextXidAt + 16);
+  buf.writeUInt32LE(cp.oldestXid, oldestXidAt);
+  buf.writeUInt32LE(cp.oldestXidDb, oldestXidAt + 4);
+  buf.writeUInt32LE(cp.oldestMulti, oldestXidAt + 8);
+  buf.writeUInt32LE(cp.oldestMultiDb, oldestXidAt + 12);
+  writeU64(buf, cp.time, timeAt);
+  buf.writeUInt32LE(cp.oldestCommitTsXid, timeAt + 8);
+  buf.writeUInt32LE(cp.newestCommitTsXid, timeAt + 12);
+  buf.writeUInt32LE(cp.oldestActiveXid, timeAt + 16);
   return buf;
 }
 

@@ -1,21 +1,36 @@
 /**
- * global/pg_control (ControlFileData, catalog/pg_control.h): 296 meaningful bytes, zero up
- * to 8192, the last of which are a CRC-32C (see majors.ts). Only the fields named below are ever written by us; all others
+ * global/pg_control (ControlFileData, catalog/pg_control.h): about 300 meaningful bytes, the last of
+ * which are a CRC-32C (see majors.ts), and zeros up to 8192. Only the fields named below are ever written by us; all others
  * (alignments, sizes, the authentication nonce, padding) come from the image of the imported cluster.
  */
 import { DbError, type ErrorCode } from '../../base/errors.js';
 import { lsn, readLsn, writeLsn, type Lsn } from '../lsn.js';
-import { majorOf, MAJORS_TEXT, majorWith } from '../majors.js';
+import { majorOf, MAJORS, MAJORS_TEXT, majorWith, type Major, type OfMajorVersion } from '../majors.js';
 import { BLCKSZ, RELSEG_SIZE, XLOG_BLCKSZ } from '../page/constants.js';
+import { MEMBERS_MAX } from '../page/slru.js';
 import { crc32c } from '../wal/crc32c.js';
 import { isSegmentSize } from '../wal/format.js';
 import { encodeCheckpoint, parseCheckpoint, readU64, shutdownCheckpoint, writeU64 } from './checkpoint.js';
 import type { CheckPoint, ControlParameters, ControlState } from './state.js';
 
 export const CONTROL_FILE_SIZE = 8192;
-const CHECKSUM_VERSION_AT = 252;
-export const CONTROL_DATA_SIZE = 296;
-const FAKE_LSN_AT = 128;
+export const CHECKPOINT_COPY_AT = 40;
+
+/** The offsets of the fields that follow the checkpoint's copy. */
+export function controlLayout(of: OfMajorVersion): ControlLayout {
+  const { checkpoint, control } = majorOf(of);
+  const fakeLsnAt = CHECKPOINT_COPY_AT + checkpoint.size;
+  return {
+    ...control,
+    fakeLsnAt,
+    recoveryAt: fakeLsnAt + 8,
+    parametersAt: fakeLsnAt + 44,
+    buildAt: fakeLsnAt + 76,
+  };
+}
+
+type ControlLayout = Major['control'] &
+  Record<'fakeLsnAt' | 'recoveryAt' | 'parametersAt' | 'buildAt', number>;
 
 /** DBState: the cluster's state in pg_control. */
 export const DbState = {
@@ -41,7 +56,7 @@ export interface ControlFile {
   /** Start of the last checkpoint record. */
   readonly checkpointLsn: Lsn;
   readonly checkpoint: CheckPoint;
-  /** The counter from which unlogged GiST indexes take their pages' LSNs. */
+  /** The counter from which unlogged indexes take their pages' LSNs. */
   readonly fakeLsn: Lsn;
   readonly minRecoveryPoint: Lsn;
   readonly minRecoveryPointTli: number;
@@ -58,17 +73,18 @@ export interface ControlFile {
   readonly float8ByVal: boolean;
   /** 0 = data checksums off. */
   readonly dataChecksumVersion: number;
-  /** The 296 bytes. */
+  /** The meaningful bytes. */
   readonly image: Buffer;
 }
 
-/** Parses pg_control (296 bytes or more). Throws CONTROL_SHORT, CONTROL_BAD_CRC, CONTROL_VERSION. */
+function assertLength({ length }: Buffer, least: number): void {
+  if (length < least)
+    throw controlError('CONTROL_SHORT', `pg_control has ${length} bytes, at least ${least} expected`);
+}
+
+/** Parses pg_control, or its meaningful bytes. Throws CONTROL_SHORT, CONTROL_BAD_CRC, CONTROL_VERSION. */
 export function parseControlFile(buf: Buffer): ControlFile {
-  if (buf.length < CONTROL_DATA_SIZE)
-    throw controlError(
-      'CONTROL_SHORT',
-      `pg_control has ${buf.length} bytes, at least ${CONTROL_DATA_SIZE} expected`,
-    );
+  assertLength(buf, MAJORS[0]!.control.size);
   const version = buf.readUInt32LE(8);
   const major = majorWith('controlVersion', version);
   if (!major)
@@ -76,8 +92,10 @@ export function parseControlFile(buf: Buffer): ControlFile {
       'CONTROL_VERSION',
       `pg_control has version ${version}, which is not that of PostgreSQL ${MAJORS_TEXT}`,
     );
-  const crc = crc32c(buf.subarray(0, major.controlCrcAt));
-  if (crc !== buf.readUInt32LE(major.controlCrcAt))
+  const { size, crcAt, fakeLsnAt, recoveryAt, parametersAt, buildAt, walBlockSizeAt, checksumVersionAt } =
+    controlLayout(major);
+  assertLength(buf, size);
+  if (crc32c(buf.subarray(0, crcAt)) !== buf.readUInt32LE(crcAt))
     throw controlError('CONTROL_BAD_CRC', 'pg_control is damaged: its checksum does not match its contents');
   return {
     postgresMajor: major.postgresMajor,
@@ -87,30 +105,30 @@ export function parseControlFile(buf: Buffer): ControlFile {
     dbState: buf.readUInt32LE(16),
     time: readU64(buf, 24),
     checkpointLsn: readLsn(buf, 32),
-    checkpoint: parseCheckpoint(buf, 40),
-    fakeLsn: readLsn(buf, FAKE_LSN_AT),
-    minRecoveryPoint: readLsn(buf, 136),
-    minRecoveryPointTli: buf.readUInt32LE(144),
-    backupStartPoint: readLsn(buf, 152),
+    checkpoint: parseCheckpoint(buf.subarray(CHECKPOINT_COPY_AT), major),
+    fakeLsn: readLsn(buf, fakeLsnAt),
+    minRecoveryPoint: readLsn(buf, recoveryAt),
+    minRecoveryPointTli: buf.readUInt32LE(recoveryAt + 8),
+    backupStartPoint: readLsn(buf, recoveryAt + 16),
     parameters: {
-      walLevel: buf.readInt32LE(172),
-      walLogHints: buf[176] !== 0,
-      maxConnections: buf.readInt32LE(180),
-      maxWorkerProcesses: buf.readInt32LE(184),
-      maxWalSenders: buf.readInt32LE(188),
-      maxPreparedXacts: buf.readInt32LE(192),
-      maxLocksPerXact: buf.readInt32LE(196),
-      trackCommitTimestamp: buf[200] !== 0,
+      walLevel: buf.readInt32LE(parametersAt),
+      walLogHints: buf[parametersAt + 4] !== 0,
+      maxConnections: buf.readInt32LE(parametersAt + 8),
+      maxWorkerProcesses: buf.readInt32LE(parametersAt + 12),
+      maxWalSenders: buf.readInt32LE(parametersAt + 16),
+      maxPreparedXacts: buf.readInt32LE(parametersAt + 20),
+      maxLocksPerXact: buf.readInt32LE(parametersAt + 24),
+      trackCommitTimestamp: buf[parametersAt + 28] !== 0,
     },
-    maxAlign: buf.readUInt32LE(204),
-    floatFormat: buf.readDoubleLE(208),
-    blcksz: buf.readUInt32LE(216),
-    relsegSize: buf.readUInt32LE(220),
-    xlogBlcksz: buf.readUInt32LE(224),
-    segmentSize: buf.readUInt32LE(228),
-    float8ByVal: buf[248] !== 0,
-    dataChecksumVersion: buf.readUInt32LE(CHECKSUM_VERSION_AT),
-    image: Buffer.from(buf.subarray(0, CONTROL_DATA_SIZE)),
+    maxAlign: buf.readUInt32LE(buildAt),
+    floatFormat: buf.readDoubleLE(buildAt + 4),
+    blcksz: buf.readUInt32LE(buildAt + 12),
+    relsegSize: buf.readUInt32LE(buildAt + 16),
+    xlogBlcksz: buf.readUInt32LE(walBlockSizeAt),
+    segmentSize: buf.readUInt32LE(walBlockSizeAt + 4),
+    float8ByVal: buf[walBlockSizeAt + 24] !== 0,
+    dataChecksumVersion: buf.readUInt32LE(checksumVersionAt),
+    image: Buffer.from(buf.subarray(0, size)),
   };
 }
 
@@ -141,6 +159,11 @@ export function assertSupportedCluster(cf: ControlFile): void {
       `the cluster has an impossible WAL segment size: ${cf.segmentSize}`,
       'Is pg_control damaged?',
     );
+  if (cf.checkpoint.nextMultiOffset > MEMBERS_MAX / 2)
+    throw unsupported(
+      `the cluster's next multixact offset is ${cf.checkpoint.nextMultiOffset}, but this build supports only ${MEMBERS_MAX / 2}`,
+      'Move its data by pg_dump or logical replication (docs/migrate/MOVING.md).',
+    );
   if (cf.dataChecksumVersion > 1)
     throw unsupported(
       `the cluster has data checksums of kind ${cf.dataChecksumVersion}, but this build supports only kind 1`,
@@ -153,14 +176,14 @@ export function assertSupportedCluster(cf: ControlFile): void {
  */
 export function withoutChecksums(cf: ControlFile): ControlFile {
   const image = Buffer.from(cf.image);
-  image.writeUInt32LE(0, CHECKSUM_VERSION_AT);
+  image.writeUInt32LE(0, controlLayout(cf).checksumVersionAt);
   return { ...cf, dataChecksumVersion: 0, image };
 }
 
 /** Turns checksums on, for a cluster whose pages all have them. */
 export function withChecksums(state: ControlState): ControlState {
   const image = Buffer.from(state.controlImage, 'base64');
-  image.writeUInt32LE(1, CHECKSUM_VERSION_AT);
+  image.writeUInt32LE(1, controlLayout(state).checksumVersionAt);
   return { ...state, controlImage: image.toString('base64') };
 }
 
@@ -220,32 +243,35 @@ export function buildControlFile(state: ControlState, options: BuildControlOptio
   buf.writeUInt32LE(options.dbState ?? DbState.shutdowned, 16);
   writeU64(buf, timeSeconds, 24);
   writeLsn(buf, checkpointLsn, 32);
-  encodeCheckpoint(checkpoint).copy(buf, 40);
-  writeLsn(buf, minRecoveryPoint, 136);
+  encodeCheckpoint(checkpoint, state).copy(buf, CHECKPOINT_COPY_AT);
+  const { recoveryAt, parametersAt } = controlLayout(state);
+  writeLsn(buf, minRecoveryPoint, recoveryAt);
   buf.writeUInt32LE(
     minRecoveryPoint === 0 ? 0 : (options.minRecoveryPointTli ?? checkpoint.thisTimeLineId),
-    144,
+    recoveryAt + 8,
   );
-  buf.fill(0, 152, 169); // no backup to end: backupStartPoint, backupEndPoint, backupEndRequired
+  buf.fill(0, recoveryAt + 16, recoveryAt + 33); // no backup to end: backupStartPoint, backupEndPoint, backupEndRequired
   const p = state.parameters;
-  buf.writeInt32LE(p.walLevel, 172);
-  buf[176] = p.walLogHints ? 1 : 0;
-  buf.writeInt32LE(p.maxConnections, 180);
-  buf.writeInt32LE(p.maxWorkerProcesses, 184);
-  buf.writeInt32LE(p.maxWalSenders, 188);
-  buf.writeInt32LE(p.maxPreparedXacts, 192);
-  buf.writeInt32LE(p.maxLocksPerXact, 196);
-  buf[200] = p.trackCommitTimestamp ? 1 : 0;
-  const { controlCrcAt } = majorOf(state);
-  buf.writeUInt32LE(crc32c(buf.subarray(0, controlCrcAt)), controlCrcAt);
-  return buf;
+  buf.writeInt32LE(p.walLevel, parametersAt);
+  buf[parametersAt + 4] = p.walLogHints ? 1 : 0;
+  buf.writeInt32LE(p.maxConnections, parametersAt + 8);
+  buf.writeInt32LE(p.maxWorkerProcesses, parametersAt + 12);
+  buf.writeInt32LE(p.maxWalSenders, parametersAt + 16);
+  buf.writeInt32LE(p.maxPreparedXacts, parametersAt + 20);
+  buf.writeInt32LE(p.maxLocksPerXact, parametersAt + 24);
+  buf[parametersAt + 28] = p.trackCommitTimestamp ? 1 : 0;
+  return sealed(buf, state);
 }
 
 /** Returns pg_control with another value of ControlFile.fakeLsn. */
 export function withFakeLsn(file: Buffer, fakeLsn: number): Buffer {
-  const buf = Buffer.from(file);
-  const { controlCrcAt } = majorOf(parseControlFile(file));
-  writeU64(buf, fakeLsn, FAKE_LSN_AT);
-  buf.writeUInt32LE(crc32c(buf.subarray(0, controlCrcAt)), controlCrcAt);
-  return buf;
+  const [buf, control] = [Buffer.from(file), parseControlFile(file)];
+  writeU64(buf, fakeLsn, controlLayout(control).fakeLsnAt);
+  return sealed(buf, control);
+}
+
+function sealed(file: Buffer, of: OfMajorVersion): Buffer {
+  const { crcAt } = controlLayout(of);
+  file.writeUInt32LE(crc32c(file.subarray(0, crcAt)), crcAt);
+  return file;
 }

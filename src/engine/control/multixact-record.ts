@@ -1,9 +1,10 @@
 /** Main data of MultiXact records (access/multixact.h), and which offsets pages they create. */
+import { majorOf, type OfMajorVersion } from '../majors.js';
 import type { WalRecord } from '../wal/types.js';
 import { RecordReader } from './record-reader.js';
 import type { ControlState } from './state.js';
 import { nextMultiXid } from '../page/xid.js';
-import { OFFSETS_PER_PAGE } from '../page/slru.js';
+import { slruPageOf } from '../page/slru.js';
 
 export const MultiXactOp = {
   zeroOffPage: 0x00,
@@ -17,18 +18,21 @@ const MAX_STATUS = 5;
 
 export interface MultiXactCreate {
   readonly multi: number;
-  /** Position of the first member in pg_multixact/members; u32, wraps around. */
+  /** Position of the first member in pg_multixact/members, and that after the last one. */
   readonly offset: number;
+  readonly endOffset: number;
   readonly xids: readonly number[];
   /** MultiXactStatus of each member, 0..5. */
   readonly statuses: readonly number[];
 }
 
 /** Throws REDO_BAD_RECORD. */
-export function parseMultiXactCreate(rec: WalRecord): MultiXactCreate {
+export function parseMultiXactCreate(rec: WalRecord, of: OfMajorVersion): MultiXactCreate {
+  const { hasWideMultiOffsets } = majorOf(of);
   const r = new RecordReader(rec, 'CREATE_ID');
   const multi = r.u32();
-  const offset = r.u32();
+  if (hasWideMultiOffsets) r.skip(4);
+  const offset = hasWideMultiOffsets ? r.u64() : r.u32();
   const n = r.count(8);
   const xids: number[] = [];
   const statuses: number[] = [];
@@ -39,32 +43,28 @@ export function parseMultiXactCreate(rec: WalRecord): MultiXactCreate {
     statuses.push(status);
   }
   r.end();
-  return { multi, offset, xids, statuses };
+  return { multi, offset, endOffset: hasWideMultiOffsets ? offset + n : (offset + n) >>> 0, xids, statuses };
 }
 
 export interface MultiXactTruncate {
   readonly oldestMultiDb: number;
-  readonly startOffset: number;
-  readonly endOffset: number;
+  readonly oldestMulti: number;
+  /** The members between these positions are no longer needed. */
   readonly startMember: number;
   readonly endMember: number;
 }
 
-/**
- * `startOffset`/`endOffset` are multixact ids, the others positions among the members. Throws
- * REDO_BAD_RECORD.
- */
-export function parseMultiXactTruncate(rec: WalRecord): MultiXactTruncate {
+/** Throws REDO_BAD_RECORD. */
+export function parseMultiXactTruncate(rec: WalRecord, of: OfMajorVersion): MultiXactTruncate {
+  const { hasWideMultiOffsets } = majorOf(of);
   const r = new RecordReader(rec, 'TRUNCATE_ID');
-  const parsed = {
-    oldestMultiDb: r.u32(),
-    startOffset: r.u32(),
-    endOffset: r.u32(),
-    startMember: r.u32(),
-    endMember: r.u32(),
-  };
+  const oldestMultiDb = r.u32();
+  if (!hasWideMultiOffsets) r.skip(4);
+  const oldestMulti = r.u32();
+  // PostgreSQL 19 keeps the page before the oldest member, whose own page may not exist yet.
+  const [startMember, endMember] = hasWideMultiOffsets ? [0, Math.max(0, r.u64() - 1)] : [r.u32(), r.u32()];
   r.end();
-  return parsed;
+  return { oldestMultiDb, oldestMulti, startMember, endMember };
 }
 
 /** Page number of a ZEROPAGE record of any SLRU (i64). Throws REDO_BAD_RECORD. */
@@ -83,13 +83,13 @@ export function parseZeroPage(rec: WalRecord, name: string): number {
  * page. 18.2 and later log that page's ZERO_OFF_PAGE before; 18.0 and 18.1 after. PostgreSQL tells them apart
  * by the last page that a ZERO_OFF_PAGE initialised and, before it has seen one, by checking the file. We
  * have no file to check: an unknown page is "touched" (created if missing), which has the same effect.
+ * PostgreSQL 19 relies on the record.
  */
-export function offsetsPageInitialisedBy(
-  multi: number,
-  tracked: ControlState['multixactOffsets'],
-): number | null {
-  const page = Math.floor(multi / OFFSETS_PER_PAGE);
-  const nextPage = Math.floor(nextMultiXid(multi) / OFFSETS_PER_PAGE);
+export function offsetsPageInitialisedBy(multi: number, state: Readonly<ControlState>): number | null {
+  if (majorOf(state).hasWideMultiOffsets) return null;
+  const tracked = state.multixactOffsets;
+  const page = slruPageOf('multixact_offsets', multi, state);
+  const nextPage = slruPageOf('multixact_offsets', nextMultiXid(multi), state);
   if (nextPage === page) return null;
   return tracked.lastInitialized === -1 || tracked.lastInitialized === page ? nextPage : null;
 }

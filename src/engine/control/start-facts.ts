@@ -6,14 +6,7 @@
  */
 import type { ControlState } from './state.js';
 import { nextMultiXid, xidOf } from '../page/xid.js';
-import {
-  type SlruName,
-  COMMIT_TS_PER_PAGE,
-  MEMBERS_PER_PAGE,
-  OFFSETS_PER_PAGE,
-  slruMaxPage,
-  XACTS_PER_PAGE,
-} from '../page/slru.js';
+import { type SlruName, slruEntriesPerPage, slruMaxPage } from '../page/slru.js';
 
 /**
  * Pages first to last, inclusive; where last < first the range continues from the SLRU's last page to page 0.
@@ -31,17 +24,18 @@ export interface SlruPageRange {
 export function slruPagesInUse(state: ControlState): SlruPageRange[] {
   const cp = state.checkpoint;
   const ranges: SlruPageRange[] = [];
-  const add = (slru: SlruName, perPage: number, oldest: number, next: number): void => {
+  const add = (slru: SlruName, oldest: number, next: number): void => {
+    const perPage = slruEntriesPerPage(slru, state);
     if (oldest === next && next % perPage === 0) return; // nothing yet on the page of `next`
     const last = next % perPage === 0 ? (next === 0 ? 0xffff_ffff : next - 1) : next;
     ranges.push({ slru, firstPage: Math.floor(oldest / perPage), lastPage: Math.floor(last / perPage) });
   };
-  add('xact', XACTS_PER_PAGE, cp.oldestXid, xidOf(cp.nextXid));
+  add('xact', cp.oldestXid, xidOf(cp.nextXid));
   const nextMulti = cp.nextMulti === 0 ? nextMultiXid(0xffff_ffff) : cp.nextMulti;
-  add('multixact_offsets', OFFSETS_PER_PAGE, cp.oldestMulti, nextMulti);
-  add('multixact_members', MEMBERS_PER_PAGE, cp.nextMultiOffset, cp.nextMultiOffset);
+  add('multixact_offsets', cp.oldestMulti, nextMulti);
+  add('multixact_members', cp.nextMultiOffset, cp.nextMultiOffset);
   if (state.parameters.trackCommitTimestamp && cp.oldestCommitTsXid !== 0)
-    add('commit_ts', COMMIT_TS_PER_PAGE, cp.oldestCommitTsXid, xidOf(cp.nextXid));
+    add('commit_ts', cp.oldestCommitTsXid, xidOf(cp.nextXid));
   return ranges;
 }
 
@@ -52,7 +46,7 @@ export function absentSlruPages(
 ): { slru: SlruName; pageno: number }[] {
   const absent: { slru: SlruName; pageno: number }[] = [];
   for (const { slru, firstPage, lastPage } of slruPagesInUse(state)) {
-    const maxPage = slruMaxPage(slru);
+    const maxPage = slruMaxPage(slru, state);
     for (let pageno = firstPage; ; pageno = pageno === maxPage ? 0 : pageno + 1) {
       if (!exists(slru, pageno)) absent.push({ slru, pageno });
       if (pageno === lastPage) break;

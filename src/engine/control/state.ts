@@ -5,7 +5,7 @@
  */
 import { lsn, type Lsn } from '../lsn.js';
 
-/** PostgreSQL's CheckPoint (88 bytes in WAL and in pg_control; codec in checkpoint.ts). */
+/** PostgreSQL's CheckPoint (in WAL and in pg_control; codec in checkpoint.ts). */
 export interface CheckPoint {
   redo: Lsn;
   thisTimeLineId: number;
@@ -13,6 +13,8 @@ export interface CheckPoint {
   fullPageWrites: boolean;
   /** 0 minimal, 1 replica, 2 logical. */
   walLevel: number;
+  /** Whether logical decoding is on, which it can be under wal_level = replica. Absent before PostgreSQL 19. */
+  logicalDecoding?: boolean;
   /** Full 64-bit transaction id: epoch * 2^32 + xid. */
   nextXid: number;
   nextOid: number;
@@ -68,7 +70,7 @@ export interface ControlState {
    */
   multixactOffsets: { lastInitialized: number; preInitialized: number };
   /**
-   * The cluster's pg_control as imported (its 296 meaningful bytes, base64): source of everything that the
+   * The cluster's pg_control as imported (its meaningful bytes, base64): source of everything that the
    * WAL does not carry.
    */
   controlImage: string;

@@ -124,7 +124,7 @@ export function appendSwitch(
   timeSeconds: number,
 ): PlacedRecord {
   const checkpoint = shutdownCheckpoint(state, recordStartAt(at, state.segmentSize), timeSeconds);
-  const mainData = encodeCheckpoint({ ...checkpoint, thisTimeLineId: timeline });
+  const mainData = encodeCheckpoint({ ...checkpoint, thisTimeLineId: timeline }, state);
   return appendRecord(state, at, { rmid: Rmgr.XLOG, info: XLOG_CHECKPOINT_SHUTDOWN, xid: 0, mainData });
 }
 

@@ -37,7 +37,7 @@ import type { RocksBatch } from './rows/rocks.js';
 import { TransactionEnds } from './rows/times.js';
 import type { PageStore } from './store.js';
 import { HeldRecords } from './writing/held-records.js';
-import { clearLinkAndChecksum } from './writing/stored-record.js';
+import { clearLinkAndChecksum, markMajor } from './writing/stored-record.js';
 import { PageWriter } from './writing/writer.js';
 
 /** Checks each record before it is put; see engine/verify/live.ts. */
@@ -341,8 +341,9 @@ export class Ingester {
         forks.unwritten = true;
       }
       clearLinkAndChecksum(bytes, copied + done);
+      markMajor(bytes, copied + done, control.postgresMajor);
       let mustWrite = false;
-      if (this.check === null && plain.read(words, at + done, total)) {
+      if (this.check === null && plain.read(words, at + done, total, records)) {
         pages.plainBlocks(plain, copied + done, endLsn);
         const xid = words.getUint32(at + done + 4, true);
         if (xid !== lastXid && xid !== 0)

@@ -15,7 +15,7 @@ import { BLCKSZ } from '../page/constants.js';
 import { isNewPage, pdLsn, setPdLsn } from '../page/header.js';
 import { restoreImage } from '../wal/compression.js';
 import { ForkNumber, type BlockRef, type WalRecord } from '../wal/types.js';
-import { redoOpOf, recordTypeName } from './tables.js';
+import { assertOfVersion, redoOpOf, recordTypeName } from './tables.js';
 import type { RedoContext, RedoOp } from './types.js';
 
 /**
@@ -73,7 +73,7 @@ function applyChecked(
   if (op.leaves?.(rec, block) === true) return 'skipped';
   if (block.willInit) {
     page.fill(0);
-  } else if (isNewPage(page) && op.createsBlock !== block.id) {
+  } else if (isNewPage(page) && op.creates?.(rec, block) !== true) {
     return 'notfound';
   } else if (pdLsn(page) >= rec.endLsn) {
     return 'skipped';
@@ -85,11 +85,12 @@ function applyChecked(
 
 /**
  * Refuses a record that could not be replayed, so that ingest can stop before it: a record of an extension's
- * own resource manager (REDO_CUSTOM_RMGR), or a type or flag that PostgreSQL 18 does not write
+ * own resource manager (REDO_CUSTOM_RMGR), or a type or flag that its version of PostgreSQL does not write
  * (REDO_UNKNOWN_RECORD, REDO_BAD_RECORD).
  */
 export function assertReplayable(rec: WalRecord): void {
   const op = redoOpOf(rec);
+  assertOfVersion(rec, op);
   try {
     op.check?.(rec);
   } catch (err) {

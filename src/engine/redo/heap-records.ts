@@ -1,7 +1,8 @@
 /**
- * Opcodes, flag bits and main-data sizes of the Heap and Heap2 records (access/heapam_xlog.h, PostgreSQL 18).
+ * Opcodes, flag bits and main-data sizes of the Heap and Heap2 records (access/heapam_xlog.h).
  */
 import type { DbError } from '../../base/errors.js';
+import { majorOf } from '../majors.js';
 import { vmBlockOf } from '../page/vm.js';
 import { ForkNumber, type BlockRef, type WalRecord } from '../wal/types.js';
 import { redoError } from './types.js';
@@ -60,7 +61,16 @@ export const PRUNE_FLAG = {
   HAS_REDIRECTIONS: 0x20,
   HAS_DEAD_ITEMS: 0x40,
   HAS_NOW_UNUSED_ITEMS: 0x80,
+  VM_ALL_VISIBLE: 0x100,
+  VM_ALL_FROZEN: 0x200,
 } as const;
+
+/** xl_heap_prune is { flags u16 } since PostgreSQL 19. Before, it is { reason u8, flags u8 }, and the reason is never set. */
+export function pruneFlags(rec: WalRecord): number {
+  const { mainData } = rec;
+  return majorOf(rec).setsMapInPassing ? mainData[0]! | (mainData[1]! << 8) : mainData[1]!;
+}
+
 export const VISIBLE_CATALOG_REL = 0x04;
 
 /** XLHL_*: bits of infobits_set. */

@@ -1,4 +1,4 @@
-/** RM_HEAP_ID (access/heap/heapam_xlog.c, PostgreSQL 18): inserts, updates, deletes and row locks. */
+/** RM_HEAP_ID (access/heap/heapam_xlog.c): inserts, updates, deletes and row locks. */
 import { majorOf } from '../majors.js';
 import { copyBytes, readU16, readU32, writeU32 } from '../page/bytes.js';
 import { pageInit } from '../page/header.js';
@@ -38,6 +38,7 @@ import {
 import {
   clearCid,
   completeTuple,
+  noteInsertion,
   reserveTuple,
   setInfomask2Bit,
   setPageAllVisible,
@@ -71,6 +72,7 @@ function redoInsert(page: Buffer, rec: WalRecord, block: BlockRef): void {
   const at = reserveTuple(page, length, data[LOGGED_HOFF]!, offnum);
   page.set(data, at + T_INFOMASK2);
   completeTuple(page, at, rec.xid, 0, block.blkno, offnum);
+  noteInsertion(page, rec, at);
   if (rec.mainData[2]! & ALL_VISIBLE_CLEARED) setPageAllVisible(page, false);
 }
 
@@ -82,10 +84,7 @@ function checkDelete(rec: WalRecord): void {
   checkHeapBlocks(rec, 1);
   checkMainData(rec, 8, true);
   const flags = rec.mainData[7]!;
-  checkFlags(
-    flags,
-    ALL_VISIBLE_CLEARED | DELETE_FLAG.CONTAINS_OLD | DELETE_FLAG.IS_SUPER | DELETE_FLAG.IS_PARTITION_MOVE,
-  );
+  checkFlags(flags, majorOf(rec).deleteFlags);
   checkInfobits(rec.mainData[6]!);
   if ((flags & DELETE_FLAG.CONTAINS_OLD) === 0) checkMainData(rec, 8);
 }
@@ -218,6 +217,7 @@ function addNewVersion(page: Buffer, rec: WalRecord, block: BlockRef, oldAt: num
   to += copyBytes(data, page, to, pos, data.length);
   if (suffix > 0) copyBytes(page, page, to, oldAt + oldLength - suffix, oldAt + oldLength);
   completeTuple(page, at, rec.xid, readU32(rec.mainData, 8), block.blkno, offnum);
+  noteInsertion(page, rec, at);
   if (flags & UPDATE_FLAG.NEW_ALL_VISIBLE_CLEARED) setPageAllVisible(page, false);
 }
 
@@ -268,7 +268,7 @@ function isLockedOnly(infomask: number): boolean {
  */
 function checkInplace(rec: WalRecord): void {
   checkBlocks(rec, 1);
-  // A record in a page store has no version any more. It was checked at ingest, and both forms change the page alike.
+  // A record of 17 or 18 in a page store has no version any more. It was checked at ingest, and both forms change the page alike.
   const isShort = rec.postgresMajor ? !majorOf(rec).hasInplaceInvalidations : rec.mainData.length === 2;
   if (isShort) return checkMainData(rec, 2);
   checkMainData(rec, 20, true);

@@ -1,19 +1,20 @@
 /**
- * RM_HEAP2_ID (access/heap/heapam_xlog.c, PostgreSQL 18): multi-insert, visibility map, locks on later row
- * versions. Pruning is in heap-tuple.ts.
+ * RM_HEAP2_ID (access/heap/heapam_xlog.c): multi-insert, visibility map, locks on later row
+ * versions. Pruning is in heap-prune.ts.
  */
 import { readU16, readU32, writeU32 } from '../page/bytes.js';
 import { writePageLsn } from '../lsn.js';
-import { isNewPage, pageInit } from '../page/header.js';
+import { majorOf } from '../majors.js';
+import { pageInit, setPdPruneXid } from '../page/header.js';
 import { heapTupleAt, HEAP_TUPLE_HEADER_SIZE, T_INFOMASK2, T_XMAX } from '../page/heap.js';
-import { vmBitsOf, vmBlockOf, vmByteOf, vmShiftOf, VM_VALID_BITS } from '../page/vm.js';
+import { VM_VALID_BITS } from '../page/vm.js';
 import { Memory } from '../wal/memory.js';
-import { ForkNumber, Rmgr, type BlockRef, type WalRecord } from '../wal/types.js';
+import { Rmgr, type BlockRef, type WalRecord } from '../wal/types.js';
 import { checkLock } from './heap.js';
+import { pruneOp } from './heap-prune.js';
 import {
-  checkPrune,
   completeTuple,
-  redoPrune,
+  noteInsertion,
   reserveTuple,
   setPageAllVisible,
   setXmaxInfobits,
@@ -32,8 +33,9 @@ import {
   VISIBLE_CATALOG_REL,
 } from './heap-records.js';
 import { noEffect } from './no-effect.js';
-import { redoError, type RedoContext, type RmgrTable } from './types.js';
+import { redoError, type PageRedo, type RedoContext, type RmgrTable } from './types.js';
 import { withMapPages } from './vm-clear.js';
+import { checkMapBlock, setMapBits } from './vm-set.js';
 
 /**
  * xl_heap_visible { snapshotConflictHorizon u32, flags u8 }. Block 0 is the map page, block 1 the heap page.
@@ -42,32 +44,17 @@ function checkVisible(rec: WalRecord): void {
   checkBlocks(rec, 2);
   checkMainData(rec, 5);
   checkFlags(rec.mainData[4]!, VM_VALID_BITS | VISIBLE_CATALOG_REL);
-  const [map, heap] = rec.blocks as [BlockRef, BlockRef];
-  if (map.fork !== ForkNumber.vm || heap.fork !== ForkNumber.main || vmBlockOf(heap.blkno) !== map.blkno)
-    throw redoError(
-      'REDO_BAD_RECORD',
-      `block ${map.blkno} of fork ${map.fork} does not hold the visibility bits of heap block ${heap.blkno}`,
-    );
+  checkMapBlock(rec.blocks[0]!, rec.blocks[1]!);
 }
 
 /**
  * heap_xlog_visible. The heap page is stamped only where hint bits are WAL-logged: otherwise the record
- * carries no image of it, and a newer LSN would keep later images from being taken. The map page is stamped
- * when its bits change (visibilitymap_set).
+ * carries no image of it, and a newer LSN would keep later images from being taken.
  */
 function redoVisible(page: Buffer, rec: WalRecord, block: BlockRef, ctx: RedoContext): void {
-  if (block.id === 1) {
-    setPageAllVisible(page, true);
-    if (ctx.walLogHints || ctx.checksums) writePageLsn(page, rec.endLsn);
-    return;
-  }
-  if (isNewPage(page)) pageInit(page, 0);
-  const heapBlk = rec.blocks[1]!.blkno;
-  const bits = rec.mainData[4]! & VM_VALID_BITS;
-  if (vmBitsOf(page, heapBlk) === bits) return;
-  const at = vmByteOf(heapBlk);
-  page[at] = page[at]! | (bits << vmShiftOf(heapBlk));
-  writePageLsn(page, rec.endLsn);
+  if (block.id === 0) return setMapBits(page, rec, rec.blocks[1]!, rec.mainData[4]! & VM_VALID_BITS);
+  setPageAllVisible(page, true);
+  if (ctx.walLogHints || ctx.checksums) writePageLsn(page, rec.endLsn);
 }
 
 /**
@@ -84,13 +71,27 @@ function checkMultiInsert(rec: WalRecord): void {
     rec.mainData[0]!,
     ALL_VISIBLE_CLEARED | LAST_IN_MULTI | CONTAINS_NEW_TUPLE | ON_TOAST | ALL_FROZEN_SET,
   );
+  if (freezesPage(rec)) checkBlocks(rec, 2, init);
 }
+
+/** Whether a multi-insert sets both bits in the map page that it references. Before PostgreSQL 19, a VISIBLE record follows. */
+function freezesPage(rec: WalRecord): boolean {
+  return (rec.mainData[0]! & INSERT_FLAG.ALL_FROZEN_SET) !== 0 && majorOf(rec).setsMapInPassing;
+}
+
+const isFrozenMap = (rec: WalRecord, { id }: BlockRef): boolean => id === 1 && freezesPage(rec);
+const insertOrClear = withMapPages(insertTuples);
+
+const redoMultiInsert: PageRedo = (page, rec, block, ctx) =>
+  isFrozenMap(rec, block)
+    ? setMapBits(page, rec, rec.blocks[0]!, VM_VALID_BITS)
+    : insertOrClear(page, rec, block, ctx);
 
 /**
  * heap_xlog_multi_insert. Each tuple begins on an even position of the block data, with xl_multi_insert_tuple:
  * the length of its bytes from t_bits on as a u16, then an xl_heap_header.
  */
-function redoMultiInsert(page: Buffer, rec: WalRecord, block: BlockRef): void {
+function insertTuples(page: Buffer, rec: WalRecord, block: BlockRef): void {
   const { mainData } = rec;
   const { data } = block;
   const flags = mainData[0]!;
@@ -109,6 +110,7 @@ function redoMultiInsert(page: Buffer, rec: WalRecord, block: BlockRef): void {
     const at = reserveTuple(page, HEAP_TUPLE_HEADER_SIZE + size, data[header + LOGGED_HOFF]!, offnum);
     target.copy(at + T_INFOMASK2, source, header, pos - header);
     completeTuple(page, at, rec.xid, 0, block.blkno, offnum);
+    if (i === 0) noteInsertion(page, rec, at);
   }
   if (pos !== data.length)
     throw redoError(
@@ -117,6 +119,7 @@ function redoMultiInsert(page: Buffer, rec: WalRecord, block: BlockRef): void {
     );
   if (flags & ALL_VISIBLE_CLEARED) setPageAllVisible(page, false);
   if (flags & INSERT_FLAG.ALL_FROZEN_SET) setPageAllVisible(page, true);
+  if (freezesPage(rec)) setPdPruneXid(page, 0);
 }
 
 /**
@@ -135,22 +138,22 @@ export const heap2Table: RmgrTable = {
   ops: {
     // Writes a file for logical decoding across a rewrite of a catalog, no page.
     [HEAP2_OP.REWRITE]: noEffect('REWRITE'),
-    // One redo routine: the opcodes only name the cause of the pruning.
-    [HEAP2_OP.PRUNE_ON_ACCESS]: { name: 'PRUNE_ON_ACCESS', check: checkPrune, redo: redoPrune },
-    [HEAP2_OP.PRUNE_VACUUM_SCAN]: { name: 'PRUNE_VACUUM_SCAN', check: checkPrune, redo: redoPrune },
-    [HEAP2_OP.PRUNE_VACUUM_CLEANUP]: { name: 'PRUNE_VACUUM_CLEANUP', check: checkPrune, redo: redoPrune },
+    [HEAP2_OP.PRUNE_ON_ACCESS]: pruneOp('PRUNE_ON_ACCESS'),
+    [HEAP2_OP.PRUNE_VACUUM_SCAN]: pruneOp('PRUNE_VACUUM_SCAN'),
+    [HEAP2_OP.PRUNE_VACUUM_CLEANUP]: pruneOp('PRUNE_VACUUM_CLEANUP'),
     [HEAP2_OP.VISIBLE]: {
       name: 'VISIBLE',
       check: checkVisible,
       redo: redoVisible,
       keepsLsn: true,
-      createsBlock: 0,
+      creates: (_, { id }) => id === 0,
     },
     [HEAP2_OP.MULTI_INSERT]: {
       name: 'MULTI_INSERT',
       infoBits: INIT_PAGE,
       check: checkMultiInsert,
-      redo: withMapPages(redoMultiInsert),
+      redo: redoMultiInsert,
+      creates: isFrozenMap,
     },
     [HEAP2_OP.LOCK_UPDATED]: { name: 'LOCK_UPDATED', check: checkLock, redo: withMapPages(redoLockUpdated) },
     // Command ids of catalog rows, for logical decoding.

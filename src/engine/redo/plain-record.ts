@@ -6,6 +6,7 @@
  * Every plain record passes decodeRecord() and assertReplayable(), changes all of its blocks, and has no
  * effects (plain-record.test.ts). Any other record, including a damaged one, must be decoded and checked.
  */
+import { majorOf, type OfMajorVersion } from '../majors.js';
 import { BKPBLOCK_HAS_DATA, BKPBLOCK_SAME_REL, ID_DATA_SHORT, RECORD_HEADER } from '../wal/format.js';
 import { ForkNumber, Rmgr, type BlockRef, type RelFileLocator } from '../wal/types.js';
 import { BTREE_LEAF_OP } from './btree.js';
@@ -53,7 +54,7 @@ export class PlainRecord {
    * Reads the record of `length` bytes at `at`. Returns false if it is not a plain record. Its checksum
    * and xl_prev are not checked.
    */
-  read(log: DataView, at: number, length: number): boolean {
+  read(log: DataView, at: number, length: number, of: OfMajorVersion): boolean {
     if (length < SHORTEST) return false;
     const end = at + length;
     const first = at + RECORD_HEADER;
@@ -73,7 +74,7 @@ export class PlainRecord {
     const rmid = log.getUint8(at + 17);
     const isPlain =
       oldBlkno === NO_BLOCK
-        ? isPlainOnOnePage(rmid, info, log, main, mainLength)
+        ? isPlainOnOnePage(rmid, info, log, main, mainLength, of)
         : rmid === Rmgr.Heap &&
           info === HEAP_OP.UPDATE &&
           oldBlkno !== blkno &&
@@ -105,15 +106,22 @@ const UPDATE_FLAGS =
   UPDATE_FLAG.CONTAINS_NEW_TUPLE | UPDATE_FLAG.PREFIX_FROM_OLD | UPDATE_FLAG.SUFFIX_FROM_OLD;
 
 /** `main` and `length` locate the main data. Its layouts are documented with each record type's check. */
-function isPlainOnOnePage(rmid: number, info: number, log: DataView, main: number, length: number): boolean {
+function isPlainOnOnePage(
+  rmid: number,
+  info: number,
+  log: DataView,
+  main: number,
+  length: number,
+  of: OfMajorVersion,
+): boolean {
   if (rmid === Rmgr.Btree) {
     const { INSERT_LEAF, INSERT_POST, DEDUP } = BTREE_LEAF_OP;
     return length === 2 && (info === INSERT_LEAF || info === INSERT_POST || info === DEDUP);
   }
   if (rmid === Rmgr.Heap2) {
     if (info !== HEAP2_OP.PRUNE_ON_ACCESS || length < 2) return false;
-    const flags = log.getUint8(main + 1);
-    const isKnown = (flags & 1) === 0 && (flags & PRUNE_FLAG.CLEANUP_LOCK) !== 0;
+    const flags = majorOf(of).setsMapInPassing ? log.getUint16(main, true) : log.getUint8(main + 1);
+    const isKnown = (flags & ~0xfe) === 0 && (flags & PRUNE_FLAG.CLEANUP_LOCK) !== 0;
     return isKnown && length === (flags & PRUNE_FLAG.HAS_CONFLICT_HORIZON ? 6 : 2);
   }
   if (rmid !== Rmgr.Heap) return false;

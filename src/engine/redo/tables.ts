@@ -1,5 +1,6 @@
 /** The redo tables of all resource managers, flattened for lookup by (rmid, xl_info). */
 import { formatLsn } from '../lsn.js';
+import { majorOf, MAJORS } from '../majors.js';
 import { DbError } from '../../base/errors.js';
 import { Rmgr, type WalRecord } from '../wal/types.js';
 import { brinTable } from './brin.js';
@@ -36,7 +37,7 @@ const FIRST_CUSTOM_RMID = 128;
 /** xl_info bits that every resource manager may set: XLR_SPECIAL_REL_UPDATE, XLR_CHECK_CONSISTENCY. */
 const COMMON_INFO = 0x03;
 
-/** Indexed by rmid << 8 | xl_info: exactly the combinations that PostgreSQL 18 writes. */
+/** Indexed by rmid << 8 | xl_info: exactly the combinations that some version of PostgreSQL writes. */
 const opByInfo: readonly (RedoOp | undefined)[] = flatten(redoTables);
 
 function flatten(tables: readonly RmgrTable[]): (RedoOp | undefined)[] {
@@ -59,6 +60,20 @@ function flatten(tables: readonly RmgrTable[]): (RedoOp | undefined)[] {
 /** The table entry for a record. Throws REDO_CUSTOM_RMGR or REDO_UNKNOWN_RECORD, with the record's LSN. */
 export function redoOpOf(rec: WalRecord): RedoOp {
   return opByInfo[(rec.rmid << 8) | rec.info] ?? refuse(rec);
+}
+
+/** The record types that only some versions write. */
+const VERSIONED = new Set(
+  redoTables.flatMap(({ name, ops }) =>
+    Object.values(ops).filter((op) =>
+      MAJORS.some(({ unknownRecords }) => unknownRecords.includes(`${name}/${op.name}`)),
+    ),
+  ),
+);
+
+/** Throws REDO_UNKNOWN_RECORD for a type of another major version than the record's. */
+export function assertOfVersion(rec: WalRecord, op: RedoOp): void {
+  if (VERSIONED.has(op) && majorOf(rec).unknownRecords.includes(recordTypeName(rec))) refuse(rec);
 }
 
 function refuse(rec: WalRecord): never {

@@ -41,8 +41,8 @@ export interface RedoOp {
   readonly check?: (rec: WalRecord) => void;
   /** The driver does not stamp pd_lsn: the handler does it itself where PostgreSQL would. */
   readonly keepsLsn?: true;
-  /** Block id that may be absent or all zero: the handler then initialises it (RBM_ZERO_ON_ERROR). */
-  readonly createsBlock?: number;
+  /** Whether the block may be absent or all zero: the handler then initialises it (RBM_ZERO_ON_ERROR). Default never. */
+  readonly creates?: (rec: WalRecord, block: BlockRef) => boolean;
   /**
    * Bit n: block id n is changed even after its image was restored (PostgreSQL tests NEEDS_REDO || RESTORED).
    * Default none.
@@ -75,7 +75,7 @@ export const noPageEffect: PageRedo = (_page, rec) => {
 /**
  * Error of a redo handler. `message` says what is wrong; applyRecord() adds record, LSN and block to it.
  * Codes:
- *   REDO_UNKNOWN_RECORD  resource manager, opcode or flag bit that PostgreSQL 18 does not write
+ *   REDO_UNKNOWN_RECORD  resource manager, opcode or flag bit that PostgreSQL does not write
  *   REDO_CUSTOM_RMGR     a resource manager of an extension (id 128 and up): only the extension can replay it
  *   REDO_BAD_RECORD      lengths, offsets or flags of the record contradict each other
  *   REDO_BAD_ITEM        the record points at a line pointer or tuple that is not on the page, or not as it must be

@@ -45,7 +45,9 @@ export const xlogTable: RmgrTable = {
           throw redoError('REDO_BAD_RECORD', 'FPI must carry an image of each of its blocks');
       },
     }),
+    0xc0: noEffect('ASSIGN_LSN'),
     0xd0: noEffect('OVERWRITE_CONTRECORD'),
     0xe0: noEffect('CHECKPOINT_REDO'),
+    0xf0: noEffect('LOGICAL_DECODING_STATUS_CHANGE'),
   },
 };

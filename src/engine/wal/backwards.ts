@@ -3,6 +3,7 @@
  * know in advance how far back they will have time to go.
  */
 import type { Lsn } from '../lsn.js';
+import type { OfMajorVersion } from '../majors.js';
 import { XLOG_BLCKSZ } from '../page/constants.js';
 import { LONG_PAGE_HEADER } from './format.js';
 import { isUnusedPage, parsePageHeader } from './page-header.js';
@@ -11,7 +12,7 @@ import type { WalRecord } from './types.js';
 
 const PIECE_BYTES = 1024 * 1024;
 
-export interface LogPart {
+export interface LogPart extends OfMajorVersion {
   /** First LSN that can be read. */
   readonly start: Lsn;
   /** End of a record. */
@@ -30,7 +31,7 @@ export async function* recordsBackwards(
   wanted?: WalStreamOptions['wanted'],
   pieceBytes = PIECE_BYTES,
 ): AsyncGenerator<WalRecord[]> {
-  const { segmentSize } = log;
+  const { segmentSize, postgresMajor } = log;
   const start = pageAfter(log.start);
   const beginOf = (end: number): Lsn => {
     let begin = end;
@@ -57,7 +58,7 @@ export async function* recordsBackwards(
       rest = [piece, ...rest]; // the rest of a record that begins in an earlier piece
       continue;
     }
-    const decoder = new WalStreamDecoder({ startLsn: first, segmentSize, wanted });
+    const decoder = new WalStreamDecoder({ startLsn: first, segmentSize, postgresMajor, wanted });
     for (const part of [piece.subarray(first - begin), ...rest]) decoder.push(part);
     const records: WalRecord[] = [];
     for (let rec = decoder.next(); rec; rec = decoder.next()) records.push(rec);

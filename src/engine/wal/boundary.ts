@@ -1,6 +1,7 @@
 /** The scanner with which a writer finds record boundaries in the WAL that PostgreSQL sends. */
 import { DbError } from '../../base/errors.js';
 import { formatLsn, INVALID_LSN, maxAlign, type Lsn } from '../lsn.js';
+import { majorWith } from '../majors.js';
 import { copyBytes, readU32 } from '../page/bytes.js';
 import { XLOG_BLCKSZ as PAGE } from '../page/constants.js';
 import {
@@ -11,7 +12,6 @@ import {
   RECORD_HEADER,
   SHORT_PAGE_HEADER,
   XLOG_SWITCH,
-  XLP_FIRST_IS_OVERWRITE_CONTRECORD,
 } from './format.js';
 import { bearsOnSequences, SEQUENCE_PREFIX, type SequencesAhead } from './sequences-ahead.js';
 import { mayBeginTimeline, TIMELINE_AT } from './timeline-switch.js';
@@ -57,6 +57,8 @@ export class RecordBoundaryScanner {
   private pendingBytesEnd = 0;
   /** The pages before this one are known to continue their records. */
   private uncheckedPage = 0;
+  /** The last two bytes that were pushed, which may be a page's magic number. */
+  private lastBytes = 0;
 
   /** `start` is a record boundary. */
   constructor(
@@ -74,6 +76,16 @@ export class RecordBoundaryScanner {
 
   /** WAL bytes at `begin`, contiguous with those before. */
   push(begin: Lsn, bytes: Buffer): void {
+    this.scan(begin, bytes);
+    this.lastBytes = this.twoBytesBefore(bytes, bytes.length);
+  }
+
+  private twoBytesBefore(bytes: Buffer, at: number): number {
+    if (at >= 2) return bytes[at - 2]! | (bytes[at - 1]! << 8);
+    return at === 1 ? (this.lastBytes >>> 8) | (bytes[0]! << 8) : this.lastBytes;
+  }
+
+  private scan(begin: Lsn, bytes: Buffer): void {
     const end = begin + bytes.length;
     for (;;) {
       if (this.pendingEnd !== 0) {
@@ -120,7 +132,9 @@ export class RecordBoundaryScanner {
     let page = Math.max(this.uncheckedPage, this.nextRecord - (this.nextRecord % PAGE) + PAGE);
     for (; page < until && page + PAGE_INFO_AT < begin + bytes.length; page += PAGE) {
       this.uncheckedPage = page + PAGE;
-      if ((bytes[page + PAGE_INFO_AT - begin]! & XLP_FIRST_IS_OVERWRITE_CONTRECORD) === 0) continue;
+      const infoAt = page + PAGE_INFO_AT - begin;
+      const major = majorWith('walMagic', this.twoBytesBefore(bytes, infoAt));
+      if (!major || (bytes[infoAt]! & major.walPageFlags.overwrites) === 0) continue;
       this.nextRecord = this.skipPageHeader(page);
       this.pendingEnd = this.headerBytes = 0;
       return true;

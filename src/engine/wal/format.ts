@@ -7,11 +7,9 @@ export const SHORT_PAGE_HEADER = 24;
 /** The first page of each segment: adds system identifier, segment size and page size. */
 export const LONG_PAGE_HEADER = 40;
 
+/** The other flags of a page are in majors.ts. */
 export const XLP_FIRST_IS_CONTRECORD = 0x0001;
 export const XLP_LONG_HEADER = 0x0002;
-export const XLP_BKP_REMOVABLE = 0x0004;
-export const XLP_FIRST_IS_OVERWRITE_CONTRECORD = 0x0008;
-export const XLP_ALL_FLAGS = 0x000f;
 
 export const RECORD_HEADER = 24;
 /** XLogRecordMaxSize: 1020 MiB. */

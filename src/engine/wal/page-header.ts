@@ -14,15 +14,14 @@ import {
   u16,
   u32,
   u64,
-  XLP_ALL_FLAGS,
-  XLP_BKP_REMOVABLE,
   XLP_FIRST_IS_CONTRECORD,
   XLP_LONG_HEADER,
 } from './format.js';
 
 export interface PageHeader {
   readonly postgresMajor: number;
-  readonly info: number;
+  /** The writer crashed inside a record, and continued with this page. */
+  readonly overwrites: boolean;
   readonly timeline: number;
   /** Bytes of a continued record from this page on; 0 without XLP_FIRST_IS_CONTRECORD. */
   readonly remLen: number;
@@ -60,7 +59,9 @@ export function parsePageHeader(bytes: Buffer, pageLsn: Lsn, expected: PageHeade
     throw badPage(pageLsn, `has magic 0x${hex}, which is not that of PostgreSQL ${wanted ?? MAJORS_TEXT}`);
   }
   const info = u16(bytes, 2);
-  if ((info & ~XLP_ALL_FLAGS) !== 0) throw badPage(pageLsn, `has unknown info bits 0x${info.toString(16)}`);
+  const { overwrites, removable } = majorOf({ postgresMajor }).walPageFlags;
+  if ((info & ~(XLP_FIRST_IS_CONTRECORD | XLP_LONG_HEADER | overwrites | removable)) !== 0)
+    throw badPage(pageLsn, `has unknown info bits 0x${info.toString(16)}`);
   if (((info & XLP_LONG_HEADER) !== 0) !== (size === LONG_PAGE_HEADER)) {
     throw badPage(
       pageLsn,
@@ -81,7 +82,7 @@ export function parsePageHeader(bytes: Buffer, pageLsn: Lsn, expected: PageHeade
   if (((info & XLP_FIRST_IS_CONTRECORD) !== 0) !== remLen > 0)
     throw badPage(pageLsn, `has a continuation flag that disagrees with xlp_rem_len ${remLen}`);
   if (size === LONG_PAGE_HEADER) checkLongHeader(bytes, pageLsn, expected);
-  return { postgresMajor, info, timeline, remLen, size };
+  return { postgresMajor, overwrites: (info & overwrites) !== 0, timeline, remLen, size };
 }
 
 /**
@@ -146,11 +147,12 @@ export function writePageHeader(
   identity: PageIdentity,
 ): number {
   const size = pageHeaderSize(pageLsn, identity.segmentSize);
-  let info = XLP_BKP_REMOVABLE;
+  const { walMagic, walPageFlags } = majorOf(identity);
+  let info = walPageFlags.removable;
   if (remLen > 0) info |= XLP_FIRST_IS_CONTRECORD;
   if (size === LONG_PAGE_HEADER) info |= XLP_LONG_HEADER;
   out.fill(0, at, at + size);
-  out.writeUInt16LE(majorOf(identity).walMagic, at);
+  out.writeUInt16LE(walMagic, at);
   out.writeUInt16LE(info, at + 2);
   out.writeUInt32LE(identity.timeline, at + 4);
   writeLsn(out, pageLsn, at + 8);

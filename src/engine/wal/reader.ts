@@ -7,7 +7,6 @@ import { DbError, errorMessage, isDbError } from '../../base/errors.js';
 import { formatLsn, INVALID_LSN, maxAlign, type Lsn } from '../lsn.js';
 import type { OfMajorVersion } from '../majors.js';
 import { XLOG_BLCKSZ } from '../page/constants.js';
-import { XLP_FIRST_IS_OVERWRITE_CONTRECORD } from './format.js';
 import { pageHeaderSize, parsePageHeader } from './page-header.js';
 import { WalStreamDecoder } from './stream.js';
 import type { WalRecord } from './types.js';
@@ -241,7 +240,7 @@ export class WalReader {
       if (bytes === null) return null;
       const header = parsePageHeader(bytes, page as Lsn, { segmentSize, systemId, timeline: 0 });
       this.postgresMajor = header.postgresMajor;
-      if (header.remLen === 0 || (header.info & XLP_FIRST_IS_OVERWRITE_CONTRECORD) !== 0) return page as Lsn;
+      if (header.remLen === 0 || header.overwrites) return page as Lsn;
       const rest = size + maxAlign(header.remLen);
       if (rest < XLOG_BLCKSZ) return (page + rest) as Lsn;
       page += XLOG_BLCKSZ;

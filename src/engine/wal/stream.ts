@@ -17,16 +17,7 @@ import { XLOG_BLCKSZ } from '../page/constants.js';
 import { ChunkQueue } from './chunks.js';
 import { recordCrcAt } from './crc32c.js';
 import { bad, checkRecordCrc, checkRecordHeader, checkRecordLength, decodeRecord } from './decode.js';
-import {
-  isSegmentSize,
-  RECORD_HEADER,
-  u32,
-  u64,
-  XLOG_OVERWRITE_CONTRECORD,
-  XLOG_SWITCH,
-  XLP_FIRST_IS_CONTRECORD,
-  XLP_FIRST_IS_OVERWRITE_CONTRECORD,
-} from './format.js';
+import { isSegmentSize, RECORD_HEADER, u32, u64, XLOG_OVERWRITE_CONTRECORD, XLOG_SWITCH } from './format.js';
 import { Memory, NO_MEMORY } from './memory.js';
 import { pageHeaderSize, parsePageHeader } from './page-header.js';
 import { Rmgr, type WalRecord } from './types.js';
@@ -467,7 +458,7 @@ export class WalStreamDecoder {
       timeline: this.lastTimeline,
       postgresMajor: this.major,
     });
-    if ((header.info & XLP_FIRST_IS_OVERWRITE_CONTRECORD) !== 0) {
+    if (header.overwrites) {
       // The writer crashed inside a record and continued here: the partial record is discarded.
       this.overwrite = { lsn: this.partial === null ? INVALID_LSN : this.partial.startLsn };
       this.partial = null;
@@ -481,7 +472,7 @@ export class WalStreamDecoder {
         );
       }
     }
-    if (this.partial === null && (header.info & XLP_FIRST_IS_CONTRECORD) !== 0) {
+    if (this.partial === null && header.remLen > 0) {
       throw new DbError(
         'WAL_BAD_CONTRECORD',
         `WAL page at ${formatLsn(pageLsn)} continues a record, but none is open there`,

@@ -3,9 +3,10 @@ import { existsSync } from 'node:fs';
 import { clusterLayout } from '../../cluster/directory/layout.js';
 import { Manifest } from '../../cluster/records/manifest.js';
 import { parseControlFile, type CheckPoint, type ControlState } from '../../engine/control/index.js';
+import { controlLayout } from '../../engine/control/control-file.js';
 import { DbError, isDbError } from '../../base/errors.js';
-import { formatLsn, readLsn, type Lsn } from '../../engine/lsn.js';
-import { majorWith } from '../../engine/majors.js';
+import { formatLsn, type Lsn } from '../../engine/lsn.js';
+import { lsnTextOf, type Major, majorOf } from '../../engine/majors.js';
 import { segmentFileName } from '../../engine/wal/segments.js';
 import { ctime } from '../../terminal/units.js';
 import { VolumeTool } from './volume.js';
@@ -163,14 +164,22 @@ async function stopped(dirs: readonly string[]): Promise<Found> {
   });
 }
 
+type Row = [label: string, value: string | number];
+
 const LABEL_WIDTH = 38;
 const WAL_LEVELS = ['minimal', 'replica', 'logical'];
 
-/** The volume's own lines, then the layout of pg_controldata (src/bin/pg_controldata, PostgreSQL 18). */
+/** The volume's own lines, then the layout of pg_controldata of its major version. */
 export function controlDataText({ data, image }: { data: ControlData; image: Buffer }): string {
   const { volume, checkpoint: cp, parameters: p } = data;
+  const file = parseControlFile(image);
+  const lsnText = (text: string): string => lsnTextOf(file, text);
   const onOff = (on: boolean): string => (on ? 'on' : 'off');
-  const rows: [label: string, value: string | number][] = [
+  const decoding: Row[] =
+    cp.logicalDecoding === undefined
+      ? []
+      : [["Latest checkpoint's logical decoding", onOff(cp.logicalDecoding)]];
+  const rows: Row[] = [
     ['Volume identifier', volume.id],
     ['Volume directory', volume.directory],
     ['Branch', volume.branch],
@@ -188,12 +197,13 @@ export function controlDataText({ data, image }: { data: ControlData; image: Buf
     ['Database system identifier', data.systemIdentifier],
     ['Database cluster state', volume.state],
     ['pg_control last modified', ctime(new Date(cp.time * 1000))],
-    ['Latest checkpoint location', cp.location],
-    ["Latest checkpoint's REDO location", cp.redo],
+    ['Latest checkpoint location', lsnText(cp.location)],
+    ["Latest checkpoint's REDO location", lsnText(cp.redo)],
     ["Latest checkpoint's REDO WAL file", cp.redoFile],
     ["Latest checkpoint's TimeLineID", cp.thisTimeLineId],
     ["Latest checkpoint's PrevTimeLineID", cp.prevTimeLineId],
     ["Latest checkpoint's full_page_writes", onOff(cp.fullPageWrites)],
+    ...decoding,
     ["Latest checkpoint's NextXID", cp.nextXid],
     ["Latest checkpoint's NextOID", cp.nextOid],
     ["Latest checkpoint's NextMultiXactId", cp.nextMulti],
@@ -206,11 +216,11 @@ export function controlDataText({ data, image }: { data: ControlData; image: Buf
     ["Latest checkpoint's oldestCommitTsXid", cp.oldestCommitTsXid],
     ["Latest checkpoint's newestCommitTsXid", cp.newestCommitTsXid],
     ['Time of latest checkpoint', ctime(new Date(cp.time * 1000))],
-    ['Fake LSN counter for unlogged rels', formatLsn(readLsn(image, 128))],
-    ['Minimum recovery ending location', '0/0'],
+    ['Fake LSN counter for unlogged rels', lsnText(formatLsn(file.fakeLsn))],
+    ['Minimum recovery ending location', lsnText('0/0')],
     ["Min recovery ending loc's timeline", 0],
-    ['Backup start location', '0/0'],
-    ['Backup end location', '0/0'],
+    ['Backup start location', lsnText('0/0')],
+    ['Backup end location', lsnText('0/0')],
     ['End-of-backup record required', 'no'],
     ['wal_level setting', WAL_LEVELS[p.walLevel] ?? `unrecognized (${p.walLevel})`],
     ['wal_log_hints setting', onOff(p.walLogHints)],
@@ -220,31 +230,34 @@ export function controlDataText({ data, image }: { data: ControlData; image: Buf
     ['max_prepared_xacts setting', p.maxPreparedXacts],
     ['max_locks_per_xact setting', p.maxLocksPerXact],
     ['track_commit_timestamp setting', onOff(p.trackCommitTimestamp)],
-    ...builtIn(image),
+    ...builtIn(image, majorOf(file)),
   ];
   return rows.map(([label, value]) => `${`${label}:`.padEnd(LABEL_WIDTH)}${value}`).join('\n');
 }
 
 /** The constants that PostgreSQL was built with; see control-file.ts for the layout. */
-function builtIn(image: Buffer): [label: string, value: string | number][] {
+function builtIn(image: Buffer, major: Major): Row[] {
   const u32 = (at: number): number => image.readUInt32LE(at);
-  const { hasCharSignedness } = majorWith('controlVersion', u32(8))!;
-  const signedness: [string, string] = ['Default char data signedness', image[256] ? 'signed' : 'unsigned'];
-  const nonceAt = hasCharSignedness ? 257 : 256;
+  const { buildAt, walBlockSizeAt: wal, checksumVersionAt } = controlLayout(major);
+  const signednessAt = checksumVersionAt + 4;
+  const signedness: Row = ['Default char data signedness', image[signednessAt] ? 'signed' : 'unsigned'];
+  const nonceAt = signednessAt + Number(major.hasCharSignedness);
+  const slru: Row = ['Pages per SLRU segment', u32(buildAt + 20)];
   return [
-    ['Maximum data alignment', u32(204)],
-    ['Database block size', u32(216)],
-    ['Blocks per segment of large relation', u32(220)],
-    ['WAL block size', u32(224)],
-    ['Bytes per WAL segment', u32(228)],
-    ['Maximum length of identifiers', u32(232)],
-    ['Maximum columns in an index', u32(236)],
-    ['Maximum size of a TOAST chunk', u32(240)],
-    ['Size of a large-object chunk', u32(244)],
+    ['Maximum data alignment', u32(buildAt)],
+    ['Database block size', u32(buildAt + 12)],
+    ['Blocks per segment of large relation', u32(buildAt + 16)],
+    ...(buildAt + 20 < wal ? [slru] : []),
+    ['WAL block size', u32(wal)],
+    ['Bytes per WAL segment', u32(wal + 4)],
+    ['Maximum length of identifiers', u32(wal + 8)],
+    ['Maximum columns in an index', u32(wal + 12)],
+    ['Maximum size of a TOAST chunk', u32(wal + 16)],
+    ['Size of a large-object chunk', u32(wal + 20)],
     ['Date/time type storage', '64-bit integers'],
-    ['Float8 argument passing', image[248] ? 'by value' : 'by reference'],
-    ['Data page checksum version', u32(252)],
-    ...(hasCharSignedness ? [signedness] : []),
+    ['Float8 argument passing', image[wal + 24] ? 'by value' : 'by reference'],
+    ['Data page checksum version', u32(checksumVersionAt)],
+    ...(major.hasCharSignedness ? [signedness] : []),
     ['Mock authentication nonce', image.toString('hex', nonceAt, nonceAt + 32)],
   ];
 }

@@ -23,13 +23,20 @@ struct major {
     size_t utility_at;
     /* The offsets of aminsert in IndexAmRoutine, amapi.h, and of relpersistence in FormData_pg_class */
     size_t insert_at, persistence_at;
-    /* A function of logicalworker.h, whose memory context has the same name */
-    const char *apply_messages;
+    /* The size of IndexAmRoutine where a handler returns a constant one; 0 where it allocates one. */
+    size_t constant_routine_size;
+    /* The offset of `variable` in the record of an integer or Boolean setting, guc_tables.h */
+    size_t variable_at;
+    /* bufmgr.h: the locks that writing a buffer to its file, and changing it, need */
+    int buffer_flush, buffer_exclusive;
+    /* A function of logicalworker.h, whose memory context has the same name; that which locks a buffer */
+    const char *apply_messages, *lock_buffer;
 };
 
 static const struct major majors[] = {
-    {17, 3, 10, 11, 120, 48, 114, "HandleParallelApplyMessages"},
-    {18, 4, 11, 13, 144, 56, 118, "ProcessParallelApplyMessages"},
+    {17, 3, 10, 11, 120, 48, 114, 0, 144, 1, 2, "HandleParallelApplyMessages", "LockBuffer"},
+    {18, 4, 11, 13, 144, 56, 118, 0, 144, 1, 2, "ProcessParallelApplyMessages", "LockBuffer"},
+    {19, 4, 11, 13, 160, 56, 118, 248, 152, 2, 3, "ProcessParallelApplyMessages", "LockBufferInternal"},
 };
 
 // ---- constants ----
@@ -41,7 +48,7 @@ enum { COMMIT_OFF = 0, COMMIT_LOCAL_FLUSH = 1, COMMIT_REMOTE_FLUSH = 3 };
 /* ObjectAccessType, objectaccess.h */
 enum { ACCESS_DROP = 1, ACCESS_FUNCTION_EXECUTE = 4 };
 /* bufmgr.h; ProcSignalBarrierType, procsignal.h */
-enum { BUFFER_SHARE = 1, BUFFER_EXCLUSIVE = 2, READ_NORMAL = 0, BARRIER_CLOSE_FILES = 0 };
+enum { READ_NORMAL = 0, BARRIER_CLOSE_FILES = 0 };
 /* BackendType, miscadmin.h */
 enum { B_INVALID = 0 };
 /* GucContext and GucSource, guc.h */
@@ -55,8 +62,8 @@ enum { RM_GENERIC = 20, REGBUF_FORCE_IMAGE = 0x01, REGBUF_STANDARD = 0x08 };
 /* xlogrecord.h, nbtxlog.h: a record that inserts into a leaf, without its tuple; a replication origin in it
  */
 enum { BTREE_INSERT_SIZE = 48, RECORD_ORIGIN_SIZE = 3 };
-/* nbtree.h, pg_class.h */
-enum { BT_WRITE = 2, PERMANENT_RELATION = 'p' };
+/* pg_class.h */
+enum { PERMANENT_RELATION = 'p' };
 /* wait_classes.h: the highest byte of a wait event */
 enum { WAIT_CLASS_IPC = 0x08, WAIT_CLASS_IO = 0x0A };
 /* elog.h */
@@ -229,9 +236,8 @@ struct sender {
     uint64_t sent;
 };
 
-/* The beginning of config_int and config_bool, guc_tables.h */
+/* config_int and config_bool, guc_tables.h, from major.variable_at on */
 struct setting {
-    uint64_t generic[18];
     void *variable;
     union {
         int integer;
@@ -358,7 +364,7 @@ struct buffer_tag {
 struct buffer_descriptor {
     struct buffer_tag tag;
     int id;
-    uint32_t state;
+    uint32_t state; /* the lower half, since PostgreSQL 19 */
     uint8_t padding[36];
 };
 

@@ -29,7 +29,7 @@ const char *server_find_symbols(void)
         FIND(application_name);
     FIND(ProcessUtility_hook), FIND(object_access_hook), FIND(standard_ProcessUtility),
         FIND(ProcessInterrupts);
-    FIND(ReadRecentBuffer), FIND(LockBuffer), FIND(FlushOneBuffer), FIND(UnlockReleaseBuffer);
+    FIND(ReadRecentBuffer), FIND(FlushOneBuffer), FIND(UnlockReleaseBuffer);
     FIND(log_newpage_buffer), FIND(ReadBufferWithoutRelcache), FIND(EmitProcSignalBarrier),
         FIND(WaitForProcSignalBarrier);
     FIND(pgWalUsage), FIND(synchronous_commit), FIND(assign_synchronous_commit), FIND(MyBackendType),
@@ -61,7 +61,7 @@ const char *server_find_symbols(void)
     FIND(copyObjectImpl), FIND(lappend), FIND(makeDefElem), FIND(makeString);
     FIND(BufferBlocks), FIND(wal_consistency_checking), FIND(pfree), FIND(MarkBufferDirty);
     FIND(XLogRegisterBuffer), FIND(XLogRegisterBufData), FIND(index_form_tuple);
-    FIND(_bt_mkscankey), FIND(_bt_search), FIND(_bt_freestack), FIND(_bt_relbuf);
+    FIND(_bt_mkscankey), FIND(_bt_search), FIND(_bt_relbuf);
     FIND(ConditionalLockRelationOid), FIND(superuser);
     FIND(BufferDescriptors), FIND(NBuffers), FIND(GetDatabasePath), FIND(on_shmem_exit);
     FIND(ExecutorStart_hook), FIND(standard_ExecutorStart), FIND(XactReadOnly);
@@ -81,6 +81,8 @@ const char *server_find_symbols(void)
         if (majors[i].version == version) server_major = &majors[i];
     if (!server_major) return "the interface of a major version that this release knows";
     *(void **) &server.ProcessParallelApplyMessages = symbol(server_major->apply_messages);
+    *(void **) &server.LockBuffer = symbol(server_major->lock_buffer);
+    if (version < 19) *(void **) &server._bt_freestack = symbol("_bt_freestack");
     return missing;
 }
 

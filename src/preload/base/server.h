@@ -92,10 +92,11 @@ struct server {
     uint64_t (*GetFlushRecPtr)(uint32_t *timeline);
     uint64_t (*GetXLogInsertRecPtr)(void);
     void (*XLogSetAsyncXactLSN)(uint64_t lsn);
-    uint32_t (*GetOldestActiveTransactionId)(void);
+    /* Before PostgreSQL 19 it has no parameters, and ignores the arguments. */
+    uint32_t (*GetOldestActiveTransactionId)(bool only_committing, bool of_all_databases);
     bool (*RecoveryInProgress)(void);
     int (*smgrGetPendingDeletes)(bool at_commit, void **files);
-    struct setting *(*find_option)(const char *name, bool makes_placeholder, bool skips_errors, int level);
+    char *(*find_option)(const char *name, bool makes_placeholder, bool skips_errors, int level);
     bool (*IsSubTransaction)(void);
     bool (*InSecurityRestrictedOperation)(void);
     bool (*PostmasterIsAliveInternal)(void);
@@ -143,7 +144,9 @@ struct server {
     void (*WaitForProcSignalBarrier)(uint64_t generation);
     void *(*index_form_tuple)(void *columns, const uint64_t *values, const bool *nulls);
     void *(*_bt_mkscankey)(void *index, void *tuple);
-    void *(*_bt_search)(void *index, void *table, void *key, int *buffer, int lock);
+    /* Before PostgreSQL 19 it ignores the last argument, and returns a stack. Since then _bt_freestack is
+     * NULL. */
+    void *(*_bt_search)(void *index, void *table, void *key, int *buffer, int lock, bool returns_stack);
     void (*_bt_freestack)(void *stack);
     void (*_bt_relbuf)(void *index, int buffer);
     bool (*errstart)(int level, const char *domain);

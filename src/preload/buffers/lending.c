@@ -51,7 +51,7 @@ static void write_buffers(int64_t deadline_ms)
         if (buffer == 0 || tag.relation < FIRST_USER_OID ||
             !server.ReadRecentBuffer(relation, tag.fork, tag.block, buffer))
             continue;
-        server.LockBuffer(buffer, BUFFER_SHARE);
+        server.LockBuffer(buffer, server_major->buffer_flush);
         server.FlushOneBuffer(buffer);
         server.UnlockReleaseBuffer(buffer);
     }

@@ -14,8 +14,8 @@
 _Static_assert(sizeof(struct fixup) == 128, "fixups are addressed by block number");
 
 /*
- * Every cluster's WAL begins after this LSN. Pages that are not logged (yet) have no LSN, or a small fake
- * one.
+ * Every cluster's WAL begins after this LSN. Pages that are not logged yet have no LSN, or a small fake one.
+ * Those of unlogged indexes grow without limit, so unlogged relations are told by their init forks.
  */
 #define FIRST_LSN 0x1000000u
 #define SEQUENCE_MAGIC 0x1717u
@@ -161,11 +161,13 @@ void defer_pruning(uint8_t *page)
 {
     uint32_t xid = u32_at(page + PD_PRUNE_XID);
     if (xid == 0 || u16_at(page + PD_SPECIAL) != BLOCK_SIZE) return;
-    /* Another access method may keep data in that field. In a heap it is an xmax, or a member of one. */
+    /* Another access method may keep data in that field. In a heap it is an xmax or a member of one,
+     * or since PostgreSQL 19 an xmin. */
     for (uint32_t item = 1, items = item_count(page); item <= items; item++) {
         uint32_t at = tuple_at(page, item);
         if (at == 0) continue;
-        if (u32_at(page + at + T_XMAX) == xid || u16_at(page + at + T_INFOMASK) & HEAP_XMAX_IS_MULTI)
+        if (u32_at(page + at + T_XMIN) == xid || u32_at(page + at + T_XMAX) == xid ||
+            u16_at(page + at + T_INFOMASK) & HEAP_XMAX_IS_MULTI)
             memset(page + PD_PRUNE_XID, 0, sizeof xid);
     }
 }

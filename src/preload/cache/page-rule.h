@@ -102,7 +102,7 @@ bool page_may_lack_cids(const uint8_t *page, uint32_t oldest_xid);
 bool page_may_leave(const uint8_t *page, uint32_t file_blocks, struct moment then, struct fixup *fixup);
 /* Clears the commit status bits and the hints for pruning in a logged heap page. False for any other page. */
 bool clear_heap_hints(uint8_t *page);
-/* Clears a heap page's pd_prune_xid, so that only VACUUM prunes it, until its next update or delete. */
+/* Clears a heap page's pd_prune_xid, so that only VACUUM prunes it, until its next change. */
 void defer_pruning(uint8_t *page);
 /* Whether a reader may set a commit status bit in this page. */
 bool page_may_get_hints(const uint8_t *page);

@@ -65,7 +65,7 @@ static void log_exact_value(const char *path, struct locator sequence)
     uint8_t page[BLOCK_SIZE];
     if (!read_first_page(path, page) || !log_count_of(page)) return;
     int buffer = server.ReadBufferWithoutRelcache(sequence, MAIN_FORK, 0, READ_NORMAL, NULL, true);
-    server.LockBuffer(buffer, BUFFER_EXCLUSIVE);
+    server.LockBuffer(buffer, server_major->buffer_exclusive);
     uint8_t *count = log_count_of((uint8_t *) *server.BufferBlocks + (size_t) (buffer - 1) * BLOCK_SIZE);
     if (count) {
         memset(count, 0, 8);

@@ -28,7 +28,8 @@ void defaults_join(void)
 {
     for (size_t i = 0; i < sizeof defaults / sizeof *defaults; i++) {
         const char *name = defaults[i].name;
-        struct setting *setting = server.find_option(name, false, true, LEVEL_FATAL);
+        struct setting *setting =
+            (void *) (server.find_option(name, false, true, LEVEL_FATAL) + server_major->variable_at);
         char text[16];
         snprintf(text, sizeof text, "%d", defaults[i].value);
         server.SetConfigOption(name, text, CONTEXT_POSTMASTER, SOURCE_DYNAMIC_DEFAULT);

@@ -413,7 +413,7 @@ ssize_t read_borrowing(const struct tracked *t, int fd, const struct iovec *iov,
             lock_and_read(t, fd, rest + i, (int) (end - i), offset + (off_t) i * BLOCK_SIZE, keeps_none);
         if (n < (ssize_t) (end - i) * BLOCK_SIZE) return n < 0 ? n : (ssize_t) i * BLOCK_SIZE + n;
     }
-    /* Otherwise each branch would log, and then keep, every page that its parent has lately updated. */
+    /* Otherwise each branch would log, and then keep, every page that its parent has lately changed. */
     for (uint32_t b = r.first; is_scan && b < r.end; b++)
         if (state_of(t, b) == REMOTE) defer_pruning((uint8_t *) pages[b - r.first]);
     return (ssize_t) size;

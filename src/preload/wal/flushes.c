@@ -92,14 +92,14 @@ static uint64_t durable_session_progress(struct call *call) { return progress(se
 
 /*
  * CHECKPOINT makes asynchronous commits durable, and also the slot positions whose records the checkpointer
- * has flushed.
+ * has flushed. WAIT FOR LSN, on a primary, waits for a flush.
  */
 static void utility(void *statement, const char *query, bool read_only, int context, void *params, void *env,
                     void *dest, void *completion)
 {
-    bool is_checkpoint = statement_is(statement, "CHECKPOINT");
+    bool flushes = statement_is(statement, "CHECKPOINT") || statement_is(statement, "WAIT");
     next_utility(statement, query, read_only, context, params, env, dest, completion);
-    if (is_checkpoint) when_durable(0);
+    if (flushes) when_durable(0);
 }
 
 int flushes_join(void)

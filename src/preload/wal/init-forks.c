@@ -58,7 +58,7 @@ static void write_buffers(const struct made *fork)
     for (uint32_t block = 0; block < st.st_size / BLOCK_SIZE; block++) {
         int buffer =
             server.ReadBufferWithoutRelcache(fork->relation, INIT_FORK, block, READ_NORMAL, NULL, true);
-        server.LockBuffer(buffer, BUFFER_SHARE);
+        server.LockBuffer(buffer, server_major->buffer_flush);
         server.FlushOneBuffer(buffer);
         server.UnlockReleaseBuffer(buffer);
     }

@@ -72,7 +72,7 @@ static struct moment stored_moment(uint64_t stamp, int64_t deadline_ms)
         /* This leaves the flush to the WAL writer: an I/O worker is not meant to write WAL. */
         server.XLogSetAsyncXactLSN(end);
         uint64_t durable = wait_for(walgate_durable, end, deadline_ms);
-        return (struct moment){durable, server.GetOldestActiveTransactionId()};
+        return (struct moment){durable, server.GetOldestActiveTransactionId(false, true)};
     }
     /* Storage never gets the WAL of a server that writes without a gate. */
     if (stamp == STAMP_UNKNOWN || !server.RecoveryInProgress()) return (struct moment){0, 0};

@@ -1,6 +1,7 @@
 #define _GNU_SOURCE
 #include "posting-splits.h"
 
+#include <stdlib.h>
 #include <string.h>
 
 #include "../base/builtins.h"
@@ -15,6 +16,7 @@ typedef bool (*index_insert)(struct relation *index, uint64_t *values, bool *nul
 
 static sql_function btree_handler;
 static index_insert btree_insert;
+static char *own_functions;
 
 /*
  * PostgreSQL does not tell whether it has split a posting list, but the WAL that it wrote rules that out for
@@ -82,7 +84,8 @@ static void unmark_everywhere(struct relation *index, uint64_t *values, bool *nu
     memcpy(tuple, tid, TID_SIZE);
     void *key = server._bt_mkscankey(index, tuple);
     int buffer;
-    server._bt_freestack(server._bt_search(index, table, key, &buffer, BT_WRITE));
+    void *stack = server._bt_search(index, table, key, &buffer, server_major->buffer_exclusive, false);
+    if (stack) server._bt_freestack(stack);
     uint8_t *page = (uint8_t *) *server.BufferBlocks + (size_t) (buffer - 1) * BLOCK_SIZE;
     uint32_t item = doubtful_item(page, tid, inserted_at);
     if (item != 0) log_mark(buffer, page, item);
@@ -102,14 +105,20 @@ static bool insert(struct relation *index, uint64_t *values, bool *nulls, const 
     return is_unique;
 }
 
-/* PostgreSQL's handler returns a new table of functions at each call. */
+/* PostgreSQL's handler returns a new table of functions at each call, or else a read-only one. */
 static uint64_t handler(struct call *call)
 {
-    uint64_t functions = btree_handler(call);
-    index_insert *place = (index_insert *) (uintptr_t) (functions + server_major->insert_at);
+    char *functions = (char *) (uintptr_t) btree_handler(call);
+    if (own_functions) functions = memcpy(own_functions, functions, server_major->constant_routine_size);
+    index_insert *place = (index_insert *) (functions + server_major->insert_at);
     btree_insert = *place;
     *place = insert;
-    return functions;
+    return (uintptr_t) functions;
 }
 
-int posting_splits_join(void) { return replace_builtin("bthandler", handler, &btree_handler); }
+int posting_splits_join(void)
+{
+    size_t size = server_major->constant_routine_size;
+    if (size > 0 && !(own_functions = malloc(size))) return -1;
+    return replace_builtin("bthandler", handler, &btree_handler);
+}

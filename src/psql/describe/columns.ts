@@ -12,6 +12,10 @@ export const fdwOptions = (column: string): [string, string] => [
   `CASE WHEN ${column} IS NULL THEN '' ELSE '(' || pg_catalog.array_to_string(ARRAY(SELECT pg_catalog.quote_ident(option_name) || ' ' || pg_catalog.quote_literal(option_value) FROM pg_catalog.pg_options_to_table(${column})), ', ') || ')' END`,
 ];
 
+/** The title above the publications that contain an object. */
+export const publishedTitle = (major: number): string =>
+  major >= 19 ? 'Included in publications:' : 'Publications:';
+
 /** The locale and ICU rules of a database (`dat`) or a collation (`coll`). */
 export const localeColumns = (prefix: 'dat' | 'coll', major: number): Columns => [
   ['Locale', major >= 17 ? `${prefix}locale` : `${prefix}iculocale`],

@@ -5,7 +5,7 @@
 import type { Session } from '../session.js';
 import { execute } from '../queries/run.js';
 import { resultTable } from '../print/result.js';
-import { description, localeColumns, owner, when, type DescribeOptions } from './columns.js';
+import { publishedTitle, description, localeColumns, owner, when, type DescribeOptions } from './columns.js';
 import { aclColumn, notSystem, printListing, type Listing } from './listing.js';
 import { canonicalType, inSchema, patternConditions } from './pattern.js';
 import pg from 'pg';
@@ -70,7 +70,10 @@ export async function listSchemas(session: Session, options: DescribeOptions): P
     );
     if (!published) return false;
     if (published.rows.length > 0)
-      listing.footers = ['Publications:', ...published.rows.map(([name]) => `    "${name}"`)];
+      listing.footers = [
+        publishedTitle(session.serverMajor),
+        ...published.rows.map(([name]) => `    "${name}"`),
+      ];
   }
   return printListing(session, listing, pattern);
 }

@@ -2,13 +2,14 @@
 import { textTable } from '../print/types.js';
 import { execute } from '../queries/run.js';
 import type { Session } from '../session.js';
-import { owner, when, type Columns } from './columns.js';
+import { description, owner, when, type Columns } from './columns.js';
 import { patternConditions } from './pattern.js';
 
 /** The columns that \dRp and \dRp+ share. */
 export const publicationColumns = (major: number): Columns => [
   owner('pubowner'),
   ['All tables', 'puballtables'],
+  ...when(major >= 19, ['All sequences', 'puballsequences']),
   ['Inserts', 'pubinsert'],
   ['Updates', 'pubupdate'],
   ['Deletes', 'pubdelete'],
@@ -23,7 +24,8 @@ export const publicationColumns = (major: number): Columns => [
 export async function describePublications(session: Session, pattern: string | null): Promise<boolean> {
   const matched = patternConditions(session, pattern, { name: 'pubname', maxParts: 1 });
   if (!matched) return false;
-  const columns = publicationColumns(session.serverMajor);
+  const major = session.serverMajor;
+  const columns = [...publicationColumns(major), ...when(major >= 19, description('oid', 'pg_publication'))];
   const found = await execute(
     session,
     `SELECT oid, pubname, ${columns.map(([, expression]) => expression).join(', ')}
@@ -36,7 +38,8 @@ FROM pg_catalog.pg_publication${matched.length > 0 ? `\nWHERE ${matched.join(' A
     return false;
   }
   for (const [oid, name, ...values] of found.rows) {
-    const lines = values[1] === 't' ? [] : await contents(session, oid!);
+    const isOfAll = values[1] === 't';
+    const lines = isOfAll && major < 19 ? [] : await contents(session, oid!, isOfAll);
     if (!lines) return false;
     const footers = lines.length > 0 ? lines : null;
     const cells = values.map((value) => value ?? '');
@@ -47,8 +50,8 @@ FROM pg_catalog.pg_publication${matched.length > 0 ? `\nWHERE ${matched.join(' A
   return true;
 }
 
-/** Tables, with the columns and rows that are chosen, and schemas of one publication. */
-async function contents(session: Session, oid: string): Promise<string[] | null> {
+/** Tables, with the columns and rows that are chosen, and schemas of one publication. One of all tables lists only its exceptions. */
+async function contents(session: Session, oid: string, isOfAll: boolean): Promise<string[] | null> {
   const tables = await execute(
     session,
     `SELECT n.nspname, c.relname, pg_catalog.pg_get_expr(pr.prqual, c.oid),
@@ -67,7 +70,7 @@ WHERE pn.pnpubid = '${oid}' ORDER BY 1;`,
     ));
   if (!schemas) return null;
   const lines: string[] = [];
-  if (tables.rows.length > 0) lines.push('Tables:');
+  if (tables.rows.length > 0) lines.push(isOfAll ? 'Except tables:' : 'Tables:');
   for (const [schema, table, condition, columns] of tables.rows)
     lines.push(
       `    "${schema}.${table}"${columns === null ? '' : ` (${columns})`}${condition === null ? '' : ` WHERE ${condition}`}`,

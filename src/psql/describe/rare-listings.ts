@@ -134,9 +134,18 @@ export const RARE_LISTINGS: Record<string, MakeListing> = {
           ['Run as owner?', 'subrunasowner'],
         ),
         ...when(major >= 17, ['Failover', 'subfailover']),
+        ...when(
+          major >= 19,
+          ['Server', '(SELECT s.srvname FROM pg_catalog.pg_foreign_server s WHERE s.oid = subserver)'],
+          ['Retain dead tuples', 'subretaindeadtuples'],
+          ['Max retention duration', 'submaxretention'],
+          ['Retention active', 'subretentionactive'],
+        ),
         ['Synchronous commit', 'subsynccommit'],
         ['Conninfo', 'subconninfo'],
+        ...when(major >= 19, ['Receiver timeout', 'subwalrcvtimeout']),
         ['Skip LSN', 'subskiplsn'],
+        ...when(major >= 19, description('oid', 'pg_subscription')),
       ),
     ],
     from: 'pg_catalog.pg_subscription',
@@ -146,7 +155,7 @@ export const RARE_LISTINGS: Record<string, MakeListing> = {
     name: { name: 'subname', maxParts: 1 },
     orderBy: '1',
   }),
-  dX: () => ({
+  dX: (isVerbose, _withSystem, major) => ({
     title: 'List of extended statistics',
     columns: [
       ['Schema', 'es.stxnamespace::pg_catalog.regnamespace::pg_catalog.text'],
@@ -159,6 +168,7 @@ export const RARE_LISTINGS: Record<string, MakeListing> = {
         { d: 'Ndistinct', f: 'Dependencies', m: 'MCV' }[kind],
         `CASE WHEN '${kind}' = ANY (es.stxkind) THEN 'defined' END`,
       ]),
+      ...when(isVerbose && major >= 19, description('es.oid', 'pg_statistic_ext')),
     ],
     from: 'pg_catalog.pg_statistic_ext es',
     name: inSchema(

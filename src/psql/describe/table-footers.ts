@@ -3,6 +3,7 @@ import { execute } from '../queries/run.js';
 import type { Session } from '../session.js';
 import type { TextRow } from '../../pgwire/client/wire-types.js';
 import { indexFooters } from './index-footers.js';
+import { publishedTitle } from './columns.js';
 import type { Relation } from './relation.js';
 
 /** Ends the collection when a query failed; its error is shown already. */
@@ -215,6 +216,15 @@ WHERE ev_class = '${this.relation.oid}'${condition} ORDER BY rulename;`,
 
   private async publications(): Promise<void> {
     const { oid } = this.relation;
+    const { serverMajor } = this.session;
+    const exceptions =
+      serverMajor < 19
+        ? []
+        : await this.query(
+            `SELECT p.pubname FROM pg_catalog.pg_publication_rel r JOIN pg_catalog.pg_publication p ON p.oid = r.prpubid
+WHERE r.prexcept AND r.prrelid IN ('${oid}', pg_catalog.pg_partition_root('${oid}')) ORDER BY 1;`,
+          );
+    const excluding = exceptions.map(([name]) => name);
     const rows = await this.query(
       `SELECT pubname, NULL, NULL FROM pg_catalog.pg_publication p JOIN pg_catalog.pg_publication_namespace pn ON p.oid = pn.pnpubid
   JOIN pg_catalog.pg_class c ON c.relnamespace = pn.pnnspid WHERE c.oid = '${oid}' AND pg_catalog.pg_relation_is_publishable('${oid}')
@@ -224,11 +234,17 @@ FROM pg_catalog.pg_publication p JOIN pg_catalog.pg_publication_rel pr ON p.oid 
 UNION SELECT pubname, NULL, NULL FROM pg_catalog.pg_publication WHERE puballtables AND pg_catalog.pg_relation_is_publishable('${oid}')
 ORDER BY 1;`,
     );
-    const lines = rows.map(
-      ([name, filter, columns]) =>
-        `    "${name}"${columns ? ` (${columns})` : ''}${filter ? ` WHERE ${filter}` : ''}`,
+    const lines = rows
+      .filter(([name]) => !excluding.includes(name))
+      .map(
+        ([name, filter, columns]) =>
+          `    "${name}"${columns ? ` (${columns})` : ''}${filter ? ` WHERE ${filter}` : ''}`,
+      );
+    this.section(publishedTitle(serverMajor), lines);
+    this.section(
+      'Excluded from publications:',
+      excluding.map((name) => `    "${name}"`),
     );
-    this.section('Publications:', lines);
   }
 
   private async notNulls(): Promise<void> {
@@ -316,8 +332,13 @@ FROM pg_catalog.pg_foreign_table f JOIN pg_catalog.pg_foreign_server s ON s.oid 
     if (row[1]) this.lines.push(`FDW options: (${row[1]})`);
   }
 
-  /** "Title: first," and the others below it. */
+  /** "Title: first," and the others below it. Since PostgreSQL 19 it is a section like the others. */
   private hanging(title: string, items: string[]): void {
+    if (this.session.serverMajor >= 19)
+      return this.section(
+        `${title}:`,
+        items.map((item) => `    ${item}`),
+      );
     items.forEach((item, i) => {
       const lead = i === 0 ? `${title}: ` : ' '.repeat(title.length + 2);
       this.lines.push(`${lead}${item}${i < items.length - 1 ? ',' : ''}`);

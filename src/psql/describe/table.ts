@@ -3,6 +3,7 @@ import { execute } from '../queries/run.js';
 import { textTable } from '../print/types.js';
 import { resultTable } from '../print/result.js';
 import type { Session } from '../session.js';
+import { publishedTitle } from './columns.js';
 import { notSystem } from './listing.js';
 import { fdwOptions, type DescribeOptions } from './columns.js';
 import { inSchema, patternConditions } from './pattern.js';
@@ -111,12 +112,24 @@ WHERE d.classid = 'pg_catalog.pg_class'::pg_catalog.regclass AND d.refclassid = 
   AND d.objid = '${oid}' AND d.deptype IN ('a', 'i')`,
     ));
   if (!owners) return false;
+  const published =
+    session.serverMajor < 19
+      ? { rows: [] }
+      : await execute(
+          session,
+          `SELECT pubname FROM pg_catalog.pg_publication WHERE pg_catalog.pg_relation_is_publishable('${oid}') AND puballsequences ORDER BY 1`,
+        );
+  if (!published) return false;
   const table = resultTable(sequence.fields, sequence.rows, session.print);
   table.title = `${persistence === 'u' ? 'Unlogged sequence' : 'Sequence'} "${schema}.${name}"`;
   table.defaultFooter = false;
   if (owners.rows.length === 1) {
     const [column, dependency] = owners.rows[0]!;
     table.footers = [`${dependency === 'a' ? 'Owned by' : 'Sequence for identity column'}: ${column}`];
+  }
+  if (published.rows.length > 0) {
+    const lines = [publishedTitle(session.serverMajor), ...published.rows.map(([one]) => `    "${one}"`)];
+    table.footers = [...(table.footers ?? []), lines.join('\n')];
   }
   await session.printTable(table);
   return true;

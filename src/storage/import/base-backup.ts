@@ -55,7 +55,11 @@ export async function openBaseBackup(
   return {
     dataDir,
     // The file may name a checkpoint that was made during the backup.
-    control: { ...withoutChecksums(found), checkpointLsn, checkpoint: parseCheckpoint(checkpoint.mainData) },
+    control: {
+      ...withoutChecksums(found),
+      checkpointLsn,
+      checkpoint: parseCheckpoint(checkpoint.mainData, found),
+    },
     checksums: false, // pg_basebackup has verified them, and knew which pages could be torn
     lsn: first.endLsn,
     log: { begin: lsn(redo - (redo % found.segmentSize)), end },

@@ -14,7 +14,7 @@ import {
   withoutChecksums,
   type ControlFile,
 } from '../../engine/control/index.js';
-import { CHECKPOINT_SIZE } from '../../engine/control/checkpoint.js';
+import { CHECKPOINT_COPY_AT, controlLayout } from '../../engine/control/control-file.js';
 import { DbError, type ErrorCode } from '../../base/errors.js';
 import { formatLsn, type Lsn } from '../../engine/lsn.js';
 import {
@@ -39,8 +39,6 @@ import {
 const CHECKPOINT_SPAN = 512;
 const CHECKPOINT_SHUTDOWN = 0x00;
 const LOG_PIECE = 1024 * 1024;
-/** Offset of the checkpoint's copy in pg_control. */
-const CHECKPOINT_COPY_AT = 40;
 
 /** A directory of relation files. */
 export interface DatabaseDirectory {
@@ -176,7 +174,7 @@ async function readCheckpoint(
   });
   decoder.push(Buffer.concat(pieces));
   const rec = decoder.next();
-  const copy = control.image.subarray(CHECKPOINT_COPY_AT, CHECKPOINT_COPY_AT + CHECKPOINT_SIZE);
+  const copy = control.image.subarray(CHECKPOINT_COPY_AT, controlLayout(control).fakeLsnAt);
   if (
     rec === null ||
     rec.startLsn !== at ||

@@ -25,6 +25,7 @@ import { BLCKSZ } from '../../engine/page/constants.js';
 import {
   SLRU_DIRECTORY,
   SLRU_PAGES_PER_SEGMENT,
+  SLRU_SEGMENT_NAME,
   slruMaxPage,
   slruPageOf,
   type SlruName,
@@ -211,7 +212,7 @@ class ImportRun {
   async slrus(): Promise<void> {
     for (const [slru, dir] of Object.entries(SLRU_DIRECTORY) as [SlruName, string][]) {
       for (const entry of await list(path.join(this.cluster.dataDir, dir))) {
-        if (!/^[0-9A-F]{4,6}$/.test(entry.name)) continue;
+        if (!SLRU_SEGMENT_NAME.test(entry.name)) continue;
         const first = parseInt(entry.name, 16) * SLRU_PAGES_PER_SEGMENT;
         await this.eachBlock(path.join(this.cluster.dataDir, dir, entry.name), (page, n) => {
           this.pages.slruPage(slru, first + n, page);
@@ -253,8 +254,8 @@ class ImportRun {
    * already.
    */
   lastOffsetsPage(control: ControlFile): number {
-    const page = slruPageOf('multixact_offsets', control.checkpoint.nextMulti);
-    const following = page === slruMaxPage('multixact_offsets') ? 0 : page + 1;
+    const page = slruPageOf('multixact_offsets', control.checkpoint.nextMulti, control);
+    const following = page === slruMaxPage('multixact_offsets', control) ? 0 : page + 1;
     return this.offsetsPages.has(following) ? following : page;
   }
 

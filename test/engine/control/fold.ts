@@ -118,7 +118,7 @@ export class Fold {
       }
       case 'slruTruncate':
         for (const pageno of [...this.slrus.get(effect.slru)!.keys()])
-          if (slruSegmentPrecedes(effect.slru, pageno, effect.cutoffPage))
+          if (slruSegmentPrecedes(effect.slru, pageno, effect.cutoffPage, effect))
             this.slrus.get(effect.slru)!.delete(pageno);
         return;
       case 'slruDrop':

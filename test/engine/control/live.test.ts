@@ -265,7 +265,7 @@ describe('the control state, following real WAL,', function () {
     assert.equal(last?.startLsn, control.checkpointLsn);
 
     // Before the record, all but the unused rest of the logged object ids is known exactly.
-    const said = parseCheckpoint(last!.mainData);
+    const said = parseCheckpoint(last!.mainData, control);
     const { nextOid, ...folded } = fold.state.checkpoint;
     const exactly = [
       'nextXid',

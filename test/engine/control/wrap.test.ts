@@ -23,7 +23,8 @@ import { giveTo } from '../../../src/postgres/install.js';
 import { openSourceCluster } from '../../../src/storage/import/import.js';
 import { startPlainPostgres, type PlainPostgres } from '../../helpers/plain-postgres.js';
 import { Fold, readSlrus } from './fold.js';
-import { SLRU_DIRECTORY, SLRU_PAGES_PER_SEGMENT, slruSegmentName } from '../../../src/engine/page/slru.js';
+import { SLRU_PAGES_PER_SEGMENT, slruSegmentPath } from '../../../src/engine/page/slru.js';
+import { TEST_MAJOR } from '../../helpers/major.js';
 
 const TWO_32 = 0x1_0000_0000;
 
@@ -72,19 +73,29 @@ describe('ids at their wrap-around', function () {
     const { segmentSize } = state;
     const systemId = BigInt(state.systemIdentifier);
     const at = recordStartAt(lsn, segmentSize);
-    const mainData = encodeCheckpoint(shutdownCheckpoint(state, at, 1));
+    const mainData = encodeCheckpoint(shutdownCheckpoint(state, at, 1), state);
     const raw = encodeRecord({ rmid: 0, info: 0, xid: 0, prevLsn: state.lastRecordLsn, mainData });
-    const placed = placeRecord(raw, lsn, { segmentSize, systemId, timeline: 1 });
+    const placed = placeRecord(raw, lsn, {
+      segmentSize,
+      systemId,
+      timeline: 1,
+      postgresMajor: state.postgresMajor,
+    });
     await patch(path.join('pg_wal', walFileName(1, lsn, segmentSize)), lsn % segmentSize, placed.bytes);
     await patch('global/pg_control', 0, buildControlFile(state, { checkpointLsn: at, timeSeconds: 1 }));
     const slrus = await readSlrus(dataDir);
     const absent = absentSlruPages(state, (slru, pageno) => slrus.get(slru)!.has(pageno));
     assert.deepEqual(
       absent.map(({ slru, pageno }) => `${slru} ${pageno}`),
-      ['xact 131071', 'multixact_offsets 2097151', 'multixact_members 2625285', 'commit_ts 5244159'],
+      [
+        'xact 131071',
+        `multixact_offsets ${TEST_MAJOR.hasWideMultiOffsets ? 4194303 : 2097151}`,
+        'multixact_members 2625285',
+        'commit_ts 5244159',
+      ],
     );
     for (const { slru, pageno } of absent) {
-      const file = path.join(SLRU_DIRECTORY[slru], slruSegmentName(pageno));
+      const file = slruSegmentPath(slru, pageno, state);
       await patch(file, (pageno % SLRU_PAGES_PER_SEGMENT) * 8192, Buffer.alloc(8192));
     }
     return placed.endLsn;
@@ -118,7 +129,8 @@ describe('ids at their wrap-around', function () {
     assert.equal(epochOf(fold.state.checkpoint.nextXid), 1);
     assert.ok(xidOf(fold.state.checkpoint.nextXid) > 500);
     assert.ok(fold.state.checkpoint.nextMulti < 100);
-    assert.ok(fold.state.checkpoint.nextMultiOffset < 200);
+    const members = fold.state.checkpoint.nextMultiOffset - (TEST_MAJOR.hasWideMultiOffsets ? TWO_32 : 0);
+    assert.ok(members > 0 && members < 200);
 
     await server.stop();
     await fold.follow((await openSourceCluster(server.dataDir)).lsn);

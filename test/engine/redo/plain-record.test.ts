@@ -57,20 +57,20 @@ describe('plain records', () => {
 
   for (const [name, original] of Object.entries(RECORDS))
     it(`are deltas and nothing more, whatever byte is changed: ${name}`, () => {
-      assert.ok(plain.read(viewOf(original), 0, original.length));
+      assert.ok(plain.read(viewOf(original), 0, original.length, {}));
       let refused = 0;
       for (let at = INFO_AT; at < original.length; at++) {
         const raw = Buffer.from(original);
         const view = viewOf(raw);
         for (let value = 0; value < 256; value++) {
           raw[at] = value;
-          if (plain.read(view, 0, raw.length)) assertOnlyDeltas(raw);
+          if (plain.read(view, 0, raw.length, {})) assertOnlyDeltas(raw);
           else refused++;
         }
       }
       assert.ok(refused > 1000, `${refused} refused`);
       for (let length = 0; length < original.length; length++)
-        assert.ok(!plain.read(viewOf(original.subarray(0, length)), 0, length), `cut to ${length} bytes`);
+        assert.ok(!plain.read(viewOf(original.subarray(0, length)), 0, length, {}), `cut to ${length} bytes`);
     });
 
   it('have the checksum of any record, at any length and alignment', () => {

@@ -10,7 +10,7 @@ import * as fc from 'fast-check';
 import { isDbError } from '../../../src/base/errors.js';
 import { formatLsn, lsn, parseLsn, type Lsn } from '../../../src/engine/lsn.js';
 import { RecordBoundaryScanner } from '../../../src/engine/wal/boundary.js';
-import { XLP_FIRST_IS_OVERWRITE_CONTRECORD } from '../../../src/engine/wal/format.js';
+import { MAJORS } from '../../../src/engine/majors.js';
 import { Rmgr } from '../../../src/engine/wal/types.js';
 import { WalStreamDecoder } from '../../../src/engine/wal/stream.js';
 import { startPlainPostgres } from '../../helpers/plain-postgres.js';
@@ -101,19 +101,21 @@ describe('RecordBoundaryScanner', () => {
   });
 
   it('drops a record that a crash has cut off, whichever part of it was written', () => {
-    for (const page of [5 * PAGE, 2 * SEGMENT])
-      for (const back of [40, 48, 56, 64, 200, PAGE + 200]) {
-        const at = lsn(page - back);
-        const aborted = buildLog(at, [{}, { mainData: Buffer.alloc(3 * PAGE, 0xff) }]);
-        const mainData = Buffer.alloc(16);
-        mainData.writeBigUInt64LE(BigInt(aborted.records[1]!.startLsn));
-        const after = buildLog(lsn(page), [{ rmid: Rmgr.XLOG, info: 0xd0, mainData }, {}, {}]);
-        after.bytes[2]! |= XLP_FIRST_IS_OVERWRITE_CONTRECORD;
-        const bytes = Buffer.concat([aborted.bytes.subarray(0, back), after.bytes]);
-        const records = [aborted.records[0]!, ...after.records];
-        for (let cut = Math.max(0, back - 64); cut < bytes.length; cut++)
-          scan(at, bytes, [cut], records, SEGMENT);
-      }
+    for (const { postgresMajor, walPageFlags } of MAJORS)
+      for (const page of [5 * PAGE, 2 * SEGMENT])
+        for (const back of [40, 48, 56, 64, 200, PAGE + 200]) {
+          const identity = { ...IDENTITY, postgresMajor };
+          const at = lsn(page - back);
+          const aborted = buildLog(at, [{}, { mainData: Buffer.alloc(3 * PAGE, 0xff) }], identity);
+          const mainData = Buffer.alloc(16);
+          mainData.writeBigUInt64LE(BigInt(aborted.records[1]!.startLsn));
+          const after = buildLog(lsn(page), [{ rmid: Rmgr.XLOG, info: 0xd0, mainData }, {}, {}], identity);
+          after.bytes[2]! |= walPageFlags.overwrites;
+          const bytes = Buffer.concat([aborted.bytes.subarray(0, back), after.bytes]);
+          const records = [aborted.records[0]!, ...after.records];
+          for (let cut = Math.max(0, back - 64); cut < bytes.length; cut++)
+            scan(at, bytes, [cut], records, SEGMENT);
+        }
   });
 
   it('says where a record claims an impossible length', () => {

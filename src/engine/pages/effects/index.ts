@@ -16,6 +16,7 @@ import { databaseEffects, relMapEffects, tablespaceEffects } from './clusterwide
 import { logicalMessageEffects } from './files.js';
 import { multiXactEffects } from './multixact.js';
 import { slruPagePrecedes, TOUCH_PAGE_DELTA, ZERO_PAGE_DELTA } from './slru.js';
+import { isSlruImages, slruImageEffects } from './slru-images.js';
 import { storageEffects } from './storage.js';
 import { NO_EFFECTS, type Effect, type EffectContext } from './types.js';
 import { transactionEffects } from './xact.js';
@@ -51,6 +52,7 @@ export function effectsOf(rec: WalRecord, ctx: EffectContext): readonly Effect[]
       return NO_EFFECTS;
     case Rmgr.XLOG:
       if (mayBeginTimeline(rec.rmid, rec.info)) return timelineEffects(rec, ctx);
+      if (isSlruImages(rec)) return slruImageEffects(rec, ctx);
       return (rec.info & 0xf0) === XLOG_PARAMETER_CHANGE ? parameterChangeEffects(rec, ctx) : NO_EFFECTS;
     case Rmgr.Transaction:
       return transactionEffects(rec, ctx);
@@ -103,8 +105,8 @@ function clogEffects(rec: WalRecord, ctx: EffectContext): readonly Effect[] {
       const cutoffPage = r.u64();
       r.skip(8);
       r.end();
-      const current = slruPageOf('xact', xidOf(ctx.control.checkpoint.nextXid));
-      if (slruPagePrecedes('xact', current, cutoffPage)) return NO_EFFECTS;
+      const current = slruPageOf('xact', xidOf(ctx.control.checkpoint.nextXid), ctx.control);
+      if (slruPagePrecedes('xact', current, cutoffPage, ctx.control)) return NO_EFFECTS;
       return [{ kind: 'slruTruncate', slru: 'xact', cutoffPage }];
     }
     default:
@@ -139,10 +141,11 @@ function parameterChangeEffects(rec: WalRecord, ctx: EffectContext): readonly Ef
   const after = parseParameterChange(rec).trackCommitTimestamp;
   const slru = 'commit_ts';
   if (after && !before) {
-    const pageno = slruPageOf(slru, xidOf(ctx.control.checkpoint.nextXid));
+    const pageno = slruPageOf(slru, xidOf(ctx.control.checkpoint.nextXid), ctx.control);
     return [{ kind: 'slru', slru, pageno, delta: TOUCH_PAGE_DELTA }];
   }
-  if (before && !after) return [{ kind: 'slruDrop', slru, firstPage: 0, endPage: slruMaxPage(slru) + 1 }];
+  if (before && !after)
+    return [{ kind: 'slruDrop', slru, firstPage: 0, endPage: slruMaxPage(slru, ctx.control) + 1 }];
   return NO_EFFECTS;
 }
 

@@ -2,11 +2,12 @@
  * The records that say when they were written. The state at a time ends with the last of them that is no later, since
  * any record after it may be: a setval() or the beginning of a DROP DATABASE takes effect without its commit.
  */
-import { CHECKPOINT_SIZE, parseCheckpoint } from '../../control/checkpoint.js';
+import { parseCheckpoint } from '../../control/checkpoint.js';
 import { isMajorChange } from '../../control/major-change.js';
 import { endTimeOf, prepareTimeOf } from '../../control/xact-record.js';
 import type { Micros } from '../../log-clock.js';
 import type { Lsn } from '../../lsn.js';
+import { MAJORS } from '../../majors.js';
 import { Rmgr, type WalRecord } from '../../wal/types.js';
 import { fileTimeOf } from './files.js';
 
@@ -28,7 +29,9 @@ export function otherTimeOf(rec: WalRecord): Micros | null {
  */
 export function shutdownTimeOf({ rmid, info, mainData }: WalRecord): Micros | null {
   const isShutdown = rmid === Rmgr.XLOG && (info & 0xf0) === XLOG_CHECKPOINT_SHUTDOWN;
-  return isShutdown && mainData.length >= CHECKPOINT_SIZE ? parseCheckpoint(mainData).time * 1_000_000 : null;
+  // A reader that begins within a WAL page does not know the version yet, but the size tells the layout.
+  const major = isShutdown && MAJORS.find(({ checkpoint }) => checkpoint.size === mainData.length);
+  return major ? parseCheckpoint(mainData, major).time * 1_000_000 : null;
 }
 
 /** Finds the end of the state at a time, given the records before the first later commit or abort. */

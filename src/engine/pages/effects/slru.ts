@@ -9,8 +9,13 @@
  *   3 OFFSETS     { entry, start u32 }...
  *   4 MEMBERS     entry, { xid u32, status u8 }...   consecutive members
  *   5 COMMIT_TS   time i64, origin u16, entry...
+ *   6 WIDE_OFFSETS  { entry, start u64 }...
+ *   7 IMAGE       the whole page
  */
 import { DbError } from '../../../base/errors.js';
+import { writeU64 } from '../../control/checkpoint.js';
+import type { OfMajorVersion } from '../../majors.js';
+import { BLCKSZ } from '../../page/constants.js';
 import { readU16, readU32, writeU16, writeU32 } from '../../page/bytes.js';
 import { xidPrecedes, multiPrecedes, FIRST_NORMAL_XID } from '../../page/xid.js';
 import {
@@ -19,16 +24,16 @@ import {
   XACTS_PER_PAGE,
   COMMIT_TS_PER_PAGE,
   MEMBERS_PER_PAGE,
-  OFFSETS_PER_PAGE,
-  SLRU_ENTRIES,
+  offsetBytes,
+  slruEntriesPerPage,
 } from '../../page/slru.js';
 
 /**
  * Whether page `a` is older than page `b` in wrap-around order (CLOGPagePrecedes and similar functions), for
  * all of their entries.
  */
-export function slruPagePrecedes(slru: SlruName, a: number, b: number): boolean {
-  const entries = SLRU_ENTRIES[slru];
+export function slruPagePrecedes(slru: SlruName, a: number, b: number, of: OfMajorVersion): boolean {
+  const entries = slruEntriesPerPage(slru, of);
   const shift = slru === 'multixact_members' ? 0 : slru === 'multixact_offsets' ? 2 : FIRST_NORMAL_XID + 1;
   const precedes = slru === 'xact' || slru === 'commit_ts' ? xidPrecedes : multiPrecedes;
   const first = (a * entries + shift) >>> 0;
@@ -40,18 +45,32 @@ export function slruPagePrecedes(slru: SlruName, a: number, b: number): boolean 
  * Whether truncation to `cutoffPage` removes the segment that holds `pageno` (SlruMayDeleteSegment): both its
  * ends precede it.
  */
-export function slruSegmentPrecedes(slru: SlruName, pageno: number, cutoffPage: number): boolean {
+export function slruSegmentPrecedes(
+  slru: SlruName,
+  pageno: number,
+  cutoffPage: number,
+  of: OfMajorVersion,
+): boolean {
   const first = pageno - (pageno % SLRU_PAGES_PER_SEGMENT);
   return (
-    slruPagePrecedes(slru, first, cutoffPage) &&
-    slruPagePrecedes(slru, first + SLRU_PAGES_PER_SEGMENT - 1, cutoffPage)
+    slruPagePrecedes(slru, first, cutoffPage, of) &&
+    slruPagePrecedes(slru, first + SLRU_PAGES_PER_SEGMENT - 1, cutoffPage, of)
   );
 }
 
 const COMMIT_TS_ENTRY = 10;
 const MEMBER_GROUP = 20;
 
-const Op = { zero: 0, touch: 1, status: 2, offsets: 3, members: 4, commitTs: 5 } as const;
+const Op = {
+  zero: 0,
+  touch: 1,
+  status: 2,
+  offsets: 3,
+  members: 4,
+  commitTs: 5,
+  wideOffsets: 6,
+  image: 7,
+} as const;
 
 export const XactStatus = { inProgress: 0, committed: 1, aborted: 2, subCommitted: 3 } as const;
 
@@ -69,14 +88,23 @@ export function statusDelta(status: number, xids: readonly number[]): Buffer {
 }
 
 /** Sets where the members of multixacts start; all of them live on one page. */
-export function offsetsDelta(entries: readonly (readonly [multi: number, start: number])[]): Buffer {
-  const delta = Buffer.allocUnsafe(1 + entries.length * 6);
-  delta[0] = Op.offsets;
+export function offsetsDelta(
+  entries: readonly (readonly [multi: number, start: number])[],
+  of: OfMajorVersion,
+): Buffer {
+  const bytes = offsetBytes(of);
+  const delta = Buffer.allocUnsafe(1 + entries.length * (2 + bytes));
+  delta[0] = bytes === 4 ? Op.offsets : Op.wideOffsets;
   entries.forEach(([multi, start], i) => {
-    writeU16(delta, multi % OFFSETS_PER_PAGE, 1 + i * 6);
-    writeU32(delta, start, 3 + i * 6);
+    const at = 1 + i * (2 + bytes);
+    writeU16(delta, multi % (BLCKSZ / bytes), at);
+    (bytes === 4 ? writeU32 : writeU64)(delta, start, at + 2);
   });
   return delta;
+}
+
+export function imageDelta(page: Buffer): Buffer {
+  return Buffer.concat([Buffer.of(Op.image), page]);
 }
 
 /** Sets consecutive members from position `offset` on, all on one page. */
@@ -112,8 +140,13 @@ export function applySlruDelta(page: Buffer, delta: Buffer): void {
     case Op.status:
       return applyStatus(page, delta);
     case Op.offsets:
-      for (let at = 1; at < delta.length; at += 6)
-        writeU32(page, readU32(delta, at + 2), entryAt(delta, at, OFFSETS_PER_PAGE) * 4);
+      return applyOffsets(page, delta, 4);
+    case Op.wideOffsets:
+      return applyOffsets(page, delta, 8);
+    case Op.image:
+      if (delta.length !== 1 + BLCKSZ)
+        throw new DbError('PAGE_BAD_DELTA', `SLRU image of ${delta.length - 1} bytes`);
+      delta.copy(page, 0, 1);
       return;
     case Op.members:
       return applyMembers(page, delta);
@@ -126,7 +159,7 @@ export function applySlruDelta(page: Buffer, delta: Buffer): void {
   }
 }
 
-/** Whether `delta` defines the whole page, regardless of its previous content. */
+/** Whether `delta` makes the page zeros, regardless of its previous content. */
 export function slruDeltaIsWhole(delta: Buffer): boolean {
   return delta[0] === Op.zero;
 }
@@ -137,6 +170,13 @@ function applyStatus(page: Buffer, delta: Buffer): void {
     const entry = entryAt(delta, at, XACTS_PER_PAGE);
     const shift = (entry & 3) * 2;
     page[entry >>> 2] = (page[entry >>> 2]! & ~(3 << shift)) | (status << shift);
+  }
+}
+
+function applyOffsets(page: Buffer, delta: Buffer, bytes: number): void {
+  for (let at = 1; at < delta.length; at += 2 + bytes) {
+    const to = entryAt(delta, at, BLCKSZ / bytes) * bytes;
+    for (let word = 0; word < bytes; word += 4) writeU32(page, readU32(delta, at + 2 + word), to + word);
   }
 }
 

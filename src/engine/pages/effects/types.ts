@@ -6,6 +6,7 @@
  */
 import type { ControlState } from '../../control/state.js';
 import type { ForeignLsn, Lsn } from '../../lsn.js';
+import type { OfMajorVersion } from '../../majors.js';
 import type { RelFileLocator, WalRecord } from '../../wal/types.js';
 import type { SlruName } from '../../page/slru.js';
 
@@ -33,7 +34,7 @@ export type Effect =
    * Whole segments (32 pages) that precede `cutoffPage` are removed: see slruSegmentPrecedes(), which knows
    * about wrap-around.
    */
-  | { readonly kind: 'slruTruncate'; readonly slru: SlruName; readonly cutoffPage: number }
+  | ({ readonly kind: 'slruTruncate'; readonly slru: SlruName; readonly cutoffPage: number } & OfMajorVersion)
   /**
    * Pages [firstPage, endPage) are removed, without regard to wraparound: multixact member segments, and all
    * of commit_ts when tracking ends.

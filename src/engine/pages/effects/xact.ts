@@ -10,7 +10,7 @@ import type { ForeignLsn } from '../../lsn.js';
 import type { WalRecord } from '../../wal/types.js';
 import { commitTsDelta, statusDelta, XactStatus } from './slru.js';
 import { NO_EFFECTS, type Effect, type EffectContext } from './types.js';
-import { type SlruName, slruPageOf } from '../../page/slru.js';
+import { COMMIT_TS_PER_PAGE, type SlruName, XACTS_PER_PAGE } from '../../page/slru.js';
 
 export function transactionEffects(rec: WalRecord, ctx: EffectContext): readonly Effect[] {
   switch (rec.info & XACT_OPMASK) {
@@ -32,9 +32,11 @@ export function transactionEffects(rec: WalRecord, ctx: EffectContext): readonly
 function endEffects(rec: WalRecord, end: XactEnd, ctx: EffectContext): Effect[] {
   const effects: Effect[] = [];
   const status = end.committed ? XactStatus.committed : XactStatus.aborted;
-  perPage('xact', end, effects, (xids) => statusDelta(status, xids));
+  perPage('xact', XACTS_PER_PAGE, end, effects, (xids) => statusDelta(status, xids));
   if (end.committed && ctx.control.parameters.trackCommitTimestamp)
-    perPage('commit_ts', end, effects, (xids) => commitTsDelta(end.timestamp, rec.origin, xids));
+    perPage('commit_ts', COMMIT_TS_PER_PAGE, end, effects, (xids) =>
+      commitTsDelta(end.timestamp, rec.origin, xids),
+    );
   pushOrigin(effects, rec.origin, end.originLsn);
   for (const rel of end.droppedRels) effects.push({ kind: 'relDrop', rel });
   if (end.prepared) effects.push({ kind: 'twoPhaseDrop', xid: end.xid });
@@ -44,18 +46,19 @@ function endEffects(rec: WalRecord, end: XactEnd, ctx: EffectContext): Effect[] 
 /** One delta for each page that the transaction and its subtransactions live on. */
 function perPage(
   slru: SlruName,
+  entries: number,
   end: XactEnd,
   effects: Effect[],
   delta: (xids: readonly number[]) => Buffer,
 ): void {
-  const page = slruPageOf(slru, end.xid);
+  const page = Math.floor(end.xid / entries);
   if (end.subxacts.length === 0) {
     effects.push({ kind: 'slru', slru, pageno: page, delta: delta([end.xid]) });
     return;
   }
   const pages = new Map<number, number[]>([[page, [end.xid]]]);
   for (const xid of end.subxacts) {
-    const pageno = slruPageOf(slru, xid);
+    const pageno = Math.floor(xid / entries);
     const xids = pages.get(pageno);
     if (xids) xids.push(xid);
     else pages.set(pageno, [xid]);

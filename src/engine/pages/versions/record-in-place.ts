@@ -23,6 +23,7 @@ import {
 } from '../../wal/format.js';
 import { Memory } from '../../wal/memory.js';
 import { ForkNumber, type BlockRef, type WalRecord } from '../../wal/types.js';
+import { storedMajorAt } from '../writing/stored-record.js';
 
 /** Enough for any record of a heap or a B-tree. */
 const BLOCKS_MAX = 5;
@@ -97,6 +98,7 @@ export class RecordInPlace implements WalRecord {
   xid = 0;
   info = 0;
   rmid = 0;
+  postgresMajor: number | undefined;
   readonly origin = 0;
   readonly toplevelXid = 0;
   mainData: Buffer = EMPTY;
@@ -159,6 +161,7 @@ export class RecordInPlace implements WalRecord {
     this.xid = u32(bytes, begin + 4);
     this.info = bytes[begin + 16]!;
     this.rmid = bytes[begin + 17]!;
+    this.postgresMajor = storedMajorAt(bytes, begin);
     return true;
   }
 }

@@ -3,11 +3,11 @@ import { DbError } from '../../../base/errors.js';
 import { formatLsn, type Lsn } from '../../lsn.js';
 import { applyRecord } from '../../redo/index.js';
 import type { RedoContext } from '../../redo/types.js';
-import { decodeRecord } from '../../wal/decode.js';
 import { applySlruDelta } from '../effects/slru.js';
 import { Kind, versionKind, versionLsn } from '../rows/keys.js';
 import { applyMapChange, decodeImage, eachInRun, eachPart, EMPTY_VALUE } from '../rows/values.js';
 import type { Counters, PageKey } from '../types.js';
+import { decodeStored } from '../writing/stored-record.js';
 import { RecordInPlace } from './record-in-place.js';
 
 const inPlace = new RecordInPlace();
@@ -48,7 +48,7 @@ export class RowReplay {
     const target = this.target!;
     const record = inPlace.read(value, begin, end, at)
       ? inPlace
-      : decodeRecord(value.subarray(begin, end), at, at, { crc: false });
+      : decodeStored(value.subarray(begin, end), at);
     const { blocks } = record;
     for (let i = 0; i < blocks.length; i++) {
       const block = blocks[i]!;

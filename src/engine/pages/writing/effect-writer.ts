@@ -42,7 +42,7 @@ export class EffectWriter {
       case 'slru':
         return this.pages.slru.delta(effect.slru, effect.pageno, effect.delta);
       case 'slruTruncate':
-        return this.pages.slru.truncate(effect.slru, effect.cutoffPage, at);
+        return this.pages.slru.truncate(effect.slru, effect.cutoffPage, effect, at);
       case 'slruDrop':
         return this.pages.slru.dropRange(effect.slru, effect.firstPage, effect.endPage, at);
       case 'relCreate':

@@ -3,6 +3,7 @@
  * pages exist.
  */
 import type { Lsn } from '../../lsn.js';
+import type { OfMajorVersion } from '../../majors.js';
 import type { BatchBytes, PageState } from '../versions/pending-versions.js';
 import type { CoalesceQueue } from './image-queue.js';
 import { slruDeltaIsWhole, slruSegmentPrecedes } from '../effects/slru.js';
@@ -52,10 +53,10 @@ export class SlruWriter {
     this.parts.counters.versionsWritten++;
   }
 
-  truncate(slru: SlruName, cutoffPage: number, at: Lsn): void {
+  truncate(slru: SlruName, cutoffPage: number, of: OfMajorVersion, at: Lsn): void {
     for (const [first, last] of this.pages(slru)) {
       for (let page = first; page <= last; page = segmentEnd(page) + 1)
-        if (slruSegmentPrecedes(slru, page, cutoffPage))
+        if (slruSegmentPrecedes(slru, page, cutoffPage, of))
           this.drop(slru, page, Math.min(segmentEnd(page), last), at);
     }
   }

@@ -8,7 +8,6 @@ import { BLCKSZ } from '../../page/constants.js';
 import { vmBlockOf } from '../../page/vm.js';
 import { applyReplayable, changesBlock } from '../../redo/index.js';
 import type { ChangedBlock, PlainRecord } from '../../redo/plain-record.js';
-import { decodeRecord } from '../../wal/decode.js';
 import { ForkNumber, type BlockRef, type RelFileLocator, type WalRecord } from '../../wal/types.js';
 import type { BatchBytes, PageState } from '../versions/pending-versions.js';
 import type { CoalesceQueue } from './image-queue.js';
@@ -17,7 +16,7 @@ import { Kind } from '../rows/keys.js';
 import type { StoreParts } from '../parts.js';
 import type { RocksBatch } from '../rows/rocks.js';
 import { SlruWriter } from './slru-writer.js';
-import { hasSeparateData, recordLength, withDataOf } from './stored-record.js';
+import { decodeStored, hasSeparateData, recordLength, withDataOf } from './stored-record.js';
 import { VersionPuts } from '../versions/version-puts.js';
 import {
   appendVmClear,
@@ -275,7 +274,7 @@ export class PageWriter {
   }
 
   private decoded(record: number, at: Lsn): WalRecord {
-    return decodeRecord(this.bytes.view(record, recordLength(this.bytes, record)), at, at, { crc: false });
+    return decodeStored(this.bytes.view(record, recordLength(this.bytes, record)), at);
   }
 
   private image(fork: Fork, rec: WalRecord, block: BlockRef): void {

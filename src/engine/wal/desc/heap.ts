@@ -75,18 +75,17 @@ const PRUNE = {
   redirections: 0x20,
   deadItems: 0x40,
   nowUnused: 0x80,
+  allVisible: 0x100,
 } as const;
 
-/**
- * xl_heap_prune: reason u8, flags u8, [conflict horizon u32]; lists in block 0's data, in the order of their
- * flags.
- */
+/** Two bytes with the flags, [conflict horizon u32]; lists in block 0's data, in the order of their flags. */
 function prune(rec: WalRecord): string {
   const d = rec.mainData;
-  const flags = d.readUInt8(1);
+  const flags = majorOf(rec).setsMapInPassing ? d.readUInt16LE(0) : d.readUInt8(1);
+  const map = flags & PRUNE.allVisible ? `, vm_flags: ${hex2(flags >> 8)}` : '';
   const horizon = flags & PRUNE.conflictHorizon ? `snapshotConflictHorizon: ${d.readUInt32LE(2)}` : '';
   const data = rec.blocks[0]?.id === 0 ? rec.blocks[0].data : EMPTY;
-  return `${horizon}, isCatalogRel: ${flag(flags & PRUNE.isCatalogRel)}${data.length > 0 ? pruneLists(data, flags) : ''}`;
+  return `${horizon}, isCatalogRel: ${flag(flags & PRUNE.isCatalogRel)}${map}${data.length > 0 ? pruneLists(data, flags) : ''}`;
 }
 
 function pruneLists(data: Buffer, flags: number): string {
@@ -131,6 +130,8 @@ function pruneLists(data: Buffer, flags: number): string {
   return out;
 }
 
+const ALL_FROZEN_SET = 0x20;
+
 /** xl_heap_multi_insert: flags u8, pad, ntuples u16, offsets (absent with +INIT). */
 function multiInsert(rec: WalRecord): string {
   const d = rec.mainData;
@@ -139,6 +140,7 @@ function multiInsert(rec: WalRecord): string {
   const hasData = rec.blocks[0]?.id === 0 && rec.blocks[0].data.length > 0;
   return (
     `ntuples: ${count}, flags: ${hex2(d.readUInt8(0))}` +
+    (d[0]! & ALL_FROZEN_SET && majorOf(rec).setsMapInPassing ? ', vm_flags: 0x03' : '') +
     (hasData && !isInit ? `, offsets:${offsetList(d, 4, count)}` : '')
   );
 }

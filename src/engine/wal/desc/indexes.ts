@@ -1,4 +1,6 @@
 /** Hash, Gin, Gist, SPGist and BRIN records, Sequence and Generic (hashdesc.c ... genericdesc.c). */
+import { majorOf } from '../../majors.js';
+import { INVALID_BLOCK } from '../../page/constants.js';
 import { EMPTY } from '../decode.js';
 import type { WalRecord } from '../types.js';
 import { blockIdAt, flag, formatG, fullXidAt, relText, type RmgrDesc } from './text.js';
@@ -6,6 +8,8 @@ import { blockIdAt, flag, formatG, fullXidAt, relText, type RmgrDesc } from './t
 const u16 = (rec: WalRecord, at: number): number => rec.mainData.readUInt16LE(at);
 const u32 = (rec: WalRecord, at: number): number => rec.mainData.readUInt32LE(at);
 const bool = (rec: WalRecord, at: number): boolean => rec.mainData.readUInt8(at) !== 0;
+/** Text that only later versions print. */
+const more = (rec: WalRecord, text: string): string => (majorOf(rec).describesMoreFields ? text : '');
 
 export const hashDesc: RmgrDesc = {
   name: 'Hash',
@@ -13,7 +17,8 @@ export const hashDesc: RmgrDesc = {
   ops: {
     0x00: {
       name: 'INIT_META_PAGE',
-      text: (r) => `num_tuples ${formatG(r.mainData.readDoubleLE(0))}, fillfactor ${u16(r, 12)}`,
+      text: (r) =>
+        `num_tuples ${formatG(r.mainData.readDoubleLE(0))}${more(r, `, procid ${u32(r, 8)}`)}, fillfactor ${u16(r, 12)}`,
     },
     0x10: { name: 'INIT_BITMAP_PAGE', text: (r) => `bmsize ${u16(r, 0)}` },
     0x20: { name: 'INSERT', text: (r) => `off ${u16(r, 0)}` },
@@ -22,7 +27,8 @@ export const hashDesc: RmgrDesc = {
       name: 'SPLIT_ALLOCATE_PAGE',
       text: (r) => {
         const flags = r.mainData.readUInt8(8);
-        return `new_bucket ${u32(r, 0)}, meta_page_masks_updated ${flag(flags & 1)}, issplitpoint_changed ${flag(flags & 2)}`;
+        const buckets = more(r, `, old_bucket_flag ${u16(r, 4)}, new_bucket_flag ${u16(r, 6)}`);
+        return `new_bucket ${u32(r, 0)}${buckets}, meta_page_masks_updated ${flag(flags & 1)}, issplitpoint_changed ${flag(flags & 2)}`;
       },
     },
     0x50: { name: 'SPLIT_PAGE' },
@@ -34,7 +40,8 @@ export const hashDesc: RmgrDesc = {
     0x80: {
       name: 'SQUEEZE_PAGE',
       text: (r) =>
-        `prevblkno ${u32(r, 0)}, nextblkno ${u32(r, 4)}, ntups ${u16(r, 8)}, is_primary ${flag(bool(r, 10))}`,
+        `prevblkno ${u32(r, 0)}, nextblkno ${u32(r, 4)}, ntups ${u16(r, 8)}, is_primary ${flag(bool(r, 10))}` +
+        more(r, `, is_previous ${flag(bool(r, 11))}`),
     },
     0x90: {
       name: 'DELETE',
@@ -58,6 +65,7 @@ const GIN_SPLIT_ROOT = 0x04;
 function ginImage(rec: WalRecord): string | null {
   const block = rec.blocks[0];
   if (block === undefined || block.id !== 0 || !block.hasImage) return null;
+  if (majorOf(rec).describesMoreFields) return '';
   return block.applyImage ? ' (full page image)' : ' (full page image, for WAL verification)';
 }
 
@@ -101,7 +109,19 @@ function ginInsert(rec: WalRecord): string {
 
 function ginSplit(rec: WalRecord): string {
   const flags = u16(rec, 24);
-  return `isrootsplit: ${flag(flags & GIN_SPLIT_ROOT)} isdata: ${flag(flags & GIN_ISDATA)} isleaf: ${flag(flags & GIN_ISLEAF)}`;
+  return (
+    `isrootsplit: ${flag(flags & GIN_SPLIT_ROOT)} isdata: ${flag(flags & GIN_ISDATA)} isleaf: ${flag(flags & GIN_ISLEAF)}` +
+    more(rec, u32(rec, 16) === INVALID_BLOCK ? '' : ` children: ${u32(rec, 16)}/${u32(rec, 20)}`)
+  );
+}
+
+/** The count of tuples at `at`, and those of the named links that are set. */
+function ginLinks(rec: WalRecord, at: number, links: Readonly<Record<string, number>>): string {
+  const set = Object.entries(links).filter(([, linkAt]) => u32(rec, linkAt) !== INVALID_BLOCK);
+  return more(
+    rec,
+    `ntuples: ${u32(rec, at)}${set.map(([name, linkAt]) => ` ${name}: ${u32(rec, linkAt)}`).join('')}`,
+  );
 }
 
 export const ginDesc: RmgrDesc = {
@@ -113,8 +133,8 @@ export const ginDesc: RmgrDesc = {
     0x30: { name: 'SPLIT', text: ginSplit },
     0x40: { name: 'VACUUM_PAGE' },
     0x50: { name: 'DELETE_PAGE' },
-    0x60: { name: 'UPDATE_META_PAGE' },
-    0x70: { name: 'INSERT_LISTPAGE' },
+    0x60: { name: 'UPDATE_META_PAGE', text: (r) => ginLinks(r, 80, { prevTail: 72, newRightlink: 76 }) },
+    0x70: { name: 'INSERT_LISTPAGE', text: (r) => ginLinks(r, 4, { rightlink: 0 }) },
     0x80: { name: 'DELETE_LISTPAGE', text: (r) => `ndeleted: ${r.mainData.readInt32LE(56)}` },
     0x90: {
       name: 'VACUUM_DATA_LEAF_PAGE',

@@ -4,6 +4,7 @@
  * clogdesc.c, dbasedesc.c, tblspcdesc.c, mxactdesc.c, relmapdesc.c, standbydesc.c, committsdesc.c,
  * replorigindesc.c, logicalmsgdesc.c).
  */
+import { majorOf } from '../../majors.js';
 import type { WalRecord } from '../types.js';
 import { cstringAt, invalidations, lsnAt, readRel, u32List, type RmgrDesc } from './text.js';
 import { relationPath } from '../relation-path.js';
@@ -72,11 +73,22 @@ export const tablespaceDesc: RmgrDesc = {
 
 const MEMBER_STATUS = ['keysh', 'sh', 'fornokeyupd', 'forupd', 'nokeyupd', 'upd'];
 
-function createMultiXact({ mainData: d }: WalRecord): string {
-  const count = d.readInt32LE(8);
-  let out = `${d.readUInt32LE(0)} offset ${d.readUInt32LE(4)} nmembers ${count}: `;
+function truncateMultiXacts(rec: WalRecord): string {
+  const u = (at: number): number => rec.mainData.readUInt32LE(at);
+  return majorOf(rec).hasWideMultiOffsets
+    ? `oldestMulti ${u(4)}, oldestOffset ${rec.mainData.readBigUInt64LE(8)}`
+    : `offsets [${u(4)}, ${u(8)}), members [${u(12)}, ${u(16)})`;
+}
+
+function createMultiXact(rec: WalRecord): string {
+  const d = rec.mainData;
+  const [offset, countAt] = majorOf(rec).hasWideMultiOffsets
+    ? [d.readBigUInt64LE(8), 16]
+    : [d.readUInt32LE(4), 8];
+  const count = d.readInt32LE(countAt);
+  let out = `${d.readUInt32LE(0)} offset ${offset} nmembers ${count}: `;
   for (let i = 0; i < count; i++) {
-    const at = 12 + 8 * i;
+    const at = countAt + 4 + 8 * i;
     out += `${d.readUInt32LE(at)} (${MEMBER_STATUS[d.readInt32LE(at + 4)] ?? 'unk'}) `;
   }
   return out;
@@ -89,11 +101,7 @@ export const multiXactDesc: RmgrDesc = {
     0x00: { name: 'ZERO_OFF_PAGE', text: ({ mainData: d }) => String(d.readBigInt64LE(0)) },
     0x10: { name: 'ZERO_MEM_PAGE', text: ({ mainData: d }) => String(d.readBigInt64LE(0)) },
     0x20: { name: 'CREATE_ID', text: createMultiXact },
-    0x30: {
-      name: 'TRUNCATE_ID',
-      text: ({ mainData: d }) =>
-        `offsets [${d.readUInt32LE(4)}, ${d.readUInt32LE(8)}), members [${d.readUInt32LE(12)}, ${d.readUInt32LE(16)})`,
-    },
+    0x30: { name: 'TRUNCATE_ID', text: truncateMultiXacts },
   },
 };
 
@@ -166,7 +174,8 @@ export const replicationOriginDesc: RmgrDesc = {
   ops: {
     0x00: {
       name: 'SET',
-      text: ({ mainData: d }) => `set ${d.readUInt16LE(8)}; lsn ${lsnAt(d, 0)}; force: ${d.readUInt8(10)}`,
+      text: (rec) =>
+        `set ${rec.mainData.readUInt16LE(8)}; lsn ${lsnAt(rec, 0)}; force: ${rec.mainData.readUInt8(10)}`,
     },
     0x10: { name: 'DROP', text: ({ mainData: d }) => `drop ${d.readUInt16LE(0)}` },
   },

@@ -1,5 +1,6 @@
 /** Helpers that the record descriptions share, worded as PostgreSQL's rmgrdesc files word them. */
 import { formatLsn, readForeignLsn } from '../../lsn.js';
+import { lsnTextOf } from '../../majors.js';
 import type { RelFileLocator, WalRecord } from '../types.js';
 
 /** One record type: its name as pg_waldump prints it, and what follows the name. */
@@ -35,8 +36,8 @@ export function relText(data: Buffer, at: number): string {
   return `${rel.spcOid}/${rel.dbOid}/${rel.relNumber}`;
 }
 
-export function lsnAt(data: Buffer, at: number): string {
-  return formatLsn(readForeignLsn(data, at));
+export function lsnAt(rec: WalRecord, at: number): string {
+  return lsnTextOf(rec, formatLsn(readForeignLsn(rec.mainData, at)));
 }
 
 /** `epoch:xid` of a FullTransactionId. */

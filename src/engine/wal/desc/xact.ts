@@ -102,7 +102,7 @@ function droppedStats(rec: WalRecord, label: string, { at, count }: Items): stri
 /** origin_lsn u64, origin_timestamp i64 at `at`. */
 function origin(rec: WalRecord, at: number): string {
   const d = rec.mainData;
-  return `; origin: node ${rec.origin}, lsn ${lsnAt(d, at)}, at ${timestampAt(d, at + 8)}`;
+  return `; origin: node ${rec.origin}, lsn ${lsnAt(rec, at)}, at ${timestampAt(d, at + 8)}`;
 }
 
 function commit(rec: WalRecord): string {

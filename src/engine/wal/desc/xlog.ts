@@ -1,4 +1,5 @@
 /** XLOG records (xlogdesc.c). */
+import { majorOf } from '../../majors.js';
 import type { WalRecord } from '../types.js';
 import { cstringAt, fullXidAt, lsnAt, timestampAt, type RmgrDesc } from './text.js';
 
@@ -8,15 +9,21 @@ function walLevel(value: number): string {
   return WAL_LEVELS[value] ?? '?';
 }
 
-/** struct CheckPoint, 88 bytes. */
+const truth = (data: Buffer, at: number): string => String(data.readUInt8(at) !== 0);
+
+/** struct CheckPoint: see control/checkpoint.ts. */
 function checkpoint(rec: WalRecord, kind: string): string {
   const d = rec.mainData;
   const u = (at: number): number => d.readUInt32LE(at);
+  const { checkpoint: layout, decodesOnDemand, hasWideMultiOffsets } = majorOf(rec);
+  const { nextXidAt: next, oldestXidAt: oldest, timeAt } = layout;
   return (
-    `redo ${lsnAt(d, 0)}; tli ${u(8)}; prev tli ${u(12)}; fpw ${d[16] ? 'true' : 'false'}; ` +
-    `wal_level ${walLevel(d.readInt32LE(20))}; xid ${fullXidAt(d, 24)}; oid ${u(32)}; multi ${u(36)}; offset ${u(40)}; ` +
-    `oldest xid ${u(44)} in DB ${u(48)}; oldest multi ${u(52)} in DB ${u(56)}; ` +
-    `oldest/newest commit timestamp xid: ${u(72)}/${u(76)}; oldest running xid ${u(80)}; ${kind}`
+    `redo ${lsnAt(rec, 0)}; tli ${u(8)}; prev tli ${u(12)}; fpw ${truth(d, 16)}; wal_level ${walLevel(d.readInt32LE(20))}; ` +
+    (decodesOnDemand ? `logical decoding ${truth(d, 24)}; ` : '') +
+    `xid ${fullXidAt(d, next)}; oid ${u(next + 8)}; multi ${u(next + 12)}; ` +
+    `offset ${hasWideMultiOffsets ? d.readBigUInt64LE(next + 16) : u(next + 16)}; ` +
+    `oldest xid ${u(oldest)} in DB ${u(oldest + 4)}; oldest multi ${u(oldest + 8)} in DB ${u(oldest + 12)}; ` +
+    `oldest/newest commit timestamp xid: ${u(timeAt + 8)}/${u(timeAt + 12)}; oldest running xid ${u(timeAt + 16)}; ${kind}`
   );
 }
 
@@ -45,17 +52,19 @@ export const xlogDesc: RmgrDesc = {
     0x20: { name: 'NOOP' },
     0x30: { name: 'NEXTOID', text: (rec) => String(rec.mainData.readUInt32LE(0)) },
     0x40: { name: 'SWITCH' },
-    0x50: { name: 'BACKUP_END', text: (rec) => lsnAt(rec.mainData, 0) },
+    0x50: { name: 'BACKUP_END', text: (rec) => lsnAt(rec, 0) },
     0x60: { name: 'PARAMETER_CHANGE', text: parameterChange },
     0x70: { name: 'RESTORE_POINT', text: (rec) => cstringAt(rec.mainData, 8) },
-    0x80: { name: 'FPW_CHANGE', text: (rec) => (rec.mainData.readUInt8(0) ? 'true' : 'false') },
+    0x80: { name: 'FPW_CHANGE', text: (rec) => truth(rec.mainData, 0) },
     0x90: { name: 'END_OF_RECOVERY', text: endOfRecovery },
     0xa0: { name: 'FPI_FOR_HINT' },
     0xb0: { name: 'FPI' },
+    0xc0: { name: 'ASSIGN_LSN' },
     0xd0: {
       name: 'OVERWRITE_CONTRECORD',
-      text: ({ mainData: d }) => `lsn ${lsnAt(d, 0)}; time ${timestampAt(d, 8)}`,
+      text: (rec) => `lsn ${lsnAt(rec, 0)}; time ${timestampAt(rec.mainData, 8)}`,
     },
     0xe0: { name: 'CHECKPOINT_REDO', text: (rec) => `wal_level ${walLevel(rec.mainData.readInt32LE(0))}` },
+    0xf0: { name: 'LOGICAL_DECODING_STATUS_CHANGE', text: (rec) => truth(rec.mainData, 0) },
   },
 };

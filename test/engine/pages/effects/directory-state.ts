@@ -9,7 +9,7 @@ import type { PageStore } from '../../../../src/engine/pages/store.js';
 import type { BaseImport } from '../../../../src/engine/pages/types.js';
 import { ForkNumber } from '../../../../src/engine/wal/types.js';
 import { importCluster, openSourceCluster } from '../../../../src/storage/import/import.js';
-import { type SlruName, OFFSETS_PER_PAGE } from '../../../../src/engine/page/slru.js';
+import { offsetBytes, type SlruName, slruEntriesPerPage } from '../../../../src/engine/page/slru.js';
 
 export interface DirectoryState {
   /** Pages by `xact 3`. */
@@ -81,7 +81,7 @@ export function stateOfStore(store: PageStore): DirectoryState {
 /** The differences in words; none if `ours` (from the WAL) equals PostgreSQL's (`theirs`). */
 export function differences(ours: DirectoryState, theirs: DirectoryState): string[] {
   return [
-    ...slruDifferences(ours.slrus, theirs.slrus, theirs.control!.checkpoint.nextMulti),
+    ...slruDifferences(ours.slrus, theirs.slrus, theirs.control!),
     ...mapDifferences(ours.facts, theirs.facts),
     ...forkDifferences(ours.forks, theirs.forks),
     ...controlDifferences(ours.control!, theirs.control!),
@@ -97,15 +97,17 @@ const ZERO = Buffer.alloc(BLCKSZ);
 function slruDifferences(
   ours: DirectoryState['slrus'],
   theirs: DirectoryState['slrus'],
-  nextMulti: number,
+  control: NonNullable<DirectoryState['control']>,
 ): string[] {
+  const { nextMulti } = control.checkpoint;
+  const perPage = slruEntriesPerPage('multixact_offsets', control);
   const found: string[] = [];
   for (const name of new Set([...ours.keys(), ...theirs.keys()])) {
     const a = Buffer.from(ours.get(name) ?? ZERO);
     const b = Buffer.from(theirs.get(name) ?? ZERO);
     const [slru, pageno] = name.split(' ') as [SlruName, string];
-    if (slru === 'multixact_offsets' && Number(pageno) === Math.floor(nextMulti / OFFSETS_PER_PAGE))
-      for (const page of [a, b]) page.fill(0, (nextMulti % OFFSETS_PER_PAGE) * 4).subarray(0, 4);
+    if (slru === 'multixact_offsets' && Number(pageno) === Math.floor(nextMulti / perPage))
+      for (const page of [a, b]) page.fill(0, (nextMulti % perPage) * offsetBytes(control));
     if (a.equals(b)) {
       if (ours.has(name) && !theirs.has(name)) found.push(`${name}: a page of zeros here, no page there`);
       continue;

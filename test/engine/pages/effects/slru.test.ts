@@ -174,7 +174,7 @@ describe('multixact effects', () => {
 
 describe('SLRU truncation', () => {
   const segmentsOf = (slru: 'xact' | 'commit_ts', cutoff: number, segments: number[]): number[] =>
-    segments.filter((segment) => slruSegmentPrecedes(slru, segment * 32 + 5, cutoff));
+    segments.filter((segment) => slruSegmentPrecedes(slru, segment * 32 + 5, cutoff, {}));
 
   it('removes whole segments before the cutoff page', () => {
     assert.deepEqual(segmentsOf('xact', 95, [0, 1, 2, 3]), [0, 1]);

@@ -78,7 +78,7 @@ export class VolumeCheck {
     if (rec.rmid !== Rmgr.XLOG || (rec.info & 0xf0) !== CHECKPOINT_SHUTDOWN)
       return [`the log ends with another record than a shutdown checkpoint, at ${formatLsn(rec.startLsn)}`];
     const ours: CheckPoint = this.ingester.controlState.checkpoint;
-    const said = parseCheckpoint(rec.mainData);
+    const said = parseCheckpoint(rec.mainData, rec);
     const exact = [
       'thisTimeLineId',
       'fullPageWrites',
