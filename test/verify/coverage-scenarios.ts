@@ -61,7 +61,7 @@ export const SCENARIOS: readonly Scenario[] = [
     name: 'as a compute runs: no page images, no hint bits in the log',
     settings: { full_page_writes: 'off', autovacuum: 'off', ...CRASH_SETTINGS },
     steps: [
-      ...['heap.sql', 'ddl.sql', 'locks.sql', 'mixed.sql', 'copied-maps.sql'].map(workload),
+      ...['heap.sql', 'ddl.sql', 'locks.sql', 'mixed.sql', 'copied-maps.sql', 'visibility.sql'].map(workload),
       ...INDEXES,
       {
         name: 'crash between two records',
