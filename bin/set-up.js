@@ -38,7 +38,7 @@ export class SetUp {
     if (unsupported) this.fail(unsupported.reason, unsupported.advice);
     const named = process.env.AURORA_PG_BINDIR;
     if (needsPostgres && named !== undefined && installedPostgres() === null)
-      this.fail(`there is no PostgreSQL 18 in ${named}`, 'Correct or unset AURORA_PG_BINDIR.');
+      this.fail(`there is no PostgreSQL 18 or 19 in ${named}`, 'Correct or unset AURORA_PG_BINDIR.');
     const problems = () => ({
       postgres: needsPostgres && lacksPostgres() && 'there is no PostgreSQL 18 on this machine',
       compiler: compilerProblem(),

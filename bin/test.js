@@ -160,8 +160,11 @@ function need(program) {
  */
 async function clientsFirst() {
   const { findPostgres } = await import('../dist/src/postgres/install.js');
+  const { DEFAULT_MAJOR } = await import('../dist/src/engine/majors.js');
   try {
-    const { bindir, version } = await findPostgres({ progress: console.log });
+    // A client works with older servers, but pg_dump refuses a newer one.
+    const postgresMajor = Math.max(DEFAULT_MAJOR.postgresMajor, Number(process.env.PG_MAJOR ?? 0));
+    const { bindir, version } = await findPostgres({ postgresMajor, progress: console.log });
     console.log(`\n== PostgreSQL ${version} in ${bindir}`);
     process.env.PATH = `${bindir}${path.delimiter}${process.env.PATH}`;
   } catch (err) {

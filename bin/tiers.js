@@ -87,6 +87,11 @@ const ON_POSTGRES_17 =
     .split(/\s+/)
     .map((name) => `test/${name}.test.ts`);
 
+const ON_POSTGRES_19 = [
+  ...ON_POSTGRES_17,
+  ...['compute/pagein-layouts', 'e2e/postgres-19', 'e2e/upgrade'].map((name) => `test/${name}.test.ts`),
+];
+
 /**
  * A job is a `program` in TypeScript, a list of `tests` for mocha, a `selection` of test files that run in parallel, or another
  * `command`. `env` has defaults for variables, and `args` come before the user's. With `needsSysbench`, the set-up offers to
@@ -141,11 +146,13 @@ export const JOBS = {
   'long-files': { env: THOROUGH, selection: 'long', needsSysbench: true },
   'spread-files': { env: THOROUGH, selection: 'spread' },
   'postgres-17': { env: { PG_MAJOR: '17' }, selection: 'postgres-17' },
+  'postgres-19': { env: { PG_MAJOR: '19' }, selection: 'postgres-19' },
   unchanged: { env: THOROUGH, selection: 'unchanged', needsSysbench: true },
   'every-write': tests('storage/failed-writes.test backup/failed-writes.test'),
   rolling: program('hosts/rolling'),
   redo: program('verify/redo'),
   'redo-17': program('verify/redo', { env: { PG_MAJOR: '17' } }),
+  'redo-19': program('verify/redo', { env: { PG_MAJOR: '19' } }),
   'wal-coverage': program('verify/coverage'),
   chaos: program('chaos/run'),
   'chaos-spread': program('chaos/run', { args: ['--spread'] }),
@@ -218,7 +225,7 @@ export const NIGHTLY = {
 export const BEFORE_RELEASE = Object.fromEntries(
   `install package audit logical-versions logical-sources logical-applications neon
    tools pgbouncer image-packages fabric arm64 systemd containers kubernetes alerts
-   unchanged every-write chaos chaos-spread hosts`
+   unchanged every-write chaos chaos-spread hosts postgres-19 redo-19`
     .split(/\s+/)
     .map((name) => [name, [{ jobs: [name] }]]),
 );
@@ -323,6 +330,7 @@ const SELECTIONS = {
   long: (file) => isLong(file) && isLeft(file) && !isSpread(file),
   spread: (file) => isSpread(file) && isLeft(file),
   'postgres-17': (file) => ON_POSTGRES_17.includes(file),
+  'postgres-19': (file) => ON_POSTGRES_19.includes(file),
   unchanged: (file) => !isLong(file) && isLeft(file) && !hasThoroughForm(file),
   all: () => true,
 };
@@ -340,4 +348,4 @@ export function testFiles(selection) {
 }
 
 /** The test files that this one names, and which must therefore exist. */
-export const NAMED_FILES = [...CORE, ...LONG, ...ON_POSTGRES_17];
+export const NAMED_FILES = [...CORE, ...LONG, ...ON_POSTGRES_19];

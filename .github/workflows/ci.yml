@@ -1,4 +1,4 @@
-# Runs .ci/run on both processors.
+# Runs .ci/run on both processors, and the tests of the main features on PostgreSQL 19.
 name: CI
 
 on:
@@ -40,3 +40,25 @@ jobs:
         run: |
           sudo cp -r . /opt/openaurora
           sudo env "PATH=$RUNNER_TEMP/bin:$PATH" /opt/openaurora/.ci/run
+
+  postgres-19:
+    runs-on: ubuntu-24.04
+    timeout-minutes: 60
+    steps:
+      - uses: actions/checkout@v5
+        with:
+          persist-credentials: false
+      - uses: actions/setup-node@v5
+        with:
+          node-version: 26
+      - uses: mamba-org/setup-micromamba@v2
+        with:
+          micromamba-binary-path: ${{ runner.temp }}/bin/micromamba
+          init-shell: none
+      - uses: ./.github/actions/postgres-19
+      - name: Run the parts for PostgreSQL 19
+        run: |
+          sudo cp -r . /opt/openaurora
+          cd /opt/openaurora
+          sudo env "PATH=$RUNNER_TEMP/bin:$PATH" npm run test:long -- postgres-19
+          sudo env "PATH=$RUNNER_TEMP/bin:$PATH" npm run test:long -- redo-19

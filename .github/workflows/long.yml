@@ -66,6 +66,8 @@ jobs:
           sudo apt-get install -y --no-install-recommends mmdebstrap debian-archive-keyring catatonit systemd-container \
             podman runc netavark aardvark-dns iptables prometheus
           micromamba create -qy -p "$RUNNER_TEMP/runtimes" -c conda-forge kubernetes-server kubernetes-client etcd docker-compose
+      - if: endsWith(matrix.part, '-19')
+        uses: ./.github/actions/postgres-19
       # As root and outside the home directory, for the reasons in ci.yml.
       - name: Run the part
         shell: bash

@@ -13,7 +13,7 @@ export interface ClusterOptions {
   readonly password?: string;
   /** Options for PostgreSQL's initdb, such as `--locale=C` or `--set=shared_buffers=32MB`. */
   readonly initdbArgs?: readonly string[];
-  /** The major version of PostgreSQL: 17 or 18. Default: 18. */
+  /** The major version of PostgreSQL: 17, 18 or 19. Default: 18, unless only 19 is installed. */
   readonly postgresMajor?: number;
   /** The directory of that version's programs. Default: the first that is found. */
   readonly pgBindir?: string;

@@ -75,7 +75,7 @@ export class FrontendReader {
   }
 }
 
-/** A command of the replication grammar, as PostgreSQL 18's walreceiver writes them. */
+/** A command of the replication grammar, as PostgreSQL's walreceiver writes them. */
 export type ReplicationCommand =
   | { kind: 'identify' }
   | { kind: 'show'; name: string }

@@ -27,11 +27,11 @@ describe("a backup's major version", () => {
     await writeVolumeFacts(store, earlier);
     assert.deepEqual((await openCatalog(url, null)).volume, { ...earlier, postgresMajor: 18 });
 
-    await writeVolumeFacts(store, { ...earlier, postgresMajor: 19 });
+    await writeVolumeFacts(store, { ...earlier, postgresMajor: 20 });
     await assert.rejects(openCatalog(url, null), {
       code: 'VOLUME_OTHER_POSTGRES',
       message:
-        /^the backup in .* belongs to PostgreSQL 19, but this release of OpenAurora runs PostgreSQL 17 or 18$/,
+        /^the backup in .* belongs to PostgreSQL 20, but this release of OpenAurora runs PostgreSQL 17, 18 or 19$/,
     });
   });
 });

@@ -11,16 +11,16 @@ describe('a major version that is newer than this release', () => {
   before(async () => {
     temporary = await tempDirectory();
     await fs.mkdir(at('data/global'), { recursive: true });
-    await fs.writeFile(at('data/PG_VERSION'), '19\n');
+    await fs.writeFile(at('data/PG_VERSION'), '20\n');
     await fs.writeFile(at('data/global/pg_control'), Buffer.alloc(8192));
-    await fs.writeFile(at('postgres'), '#!/bin/sh\necho "postgres (PostgreSQL) 19.0"\n', { mode: 0o755 });
+    await fs.writeFile(at('postgres'), '#!/bin/sh\necho "postgres (PostgreSQL) 20.0"\n', { mode: 0o755 });
   });
   after(() => temporary.remove());
 
   const commands: Record<string, () => string[]> = {
     import: () => ['import', at('data'), '-D', at('new')],
     'import --check': () => ['import', at('data'), '--check'],
-    'initdb --pg-version': () => ['initdb', '-D', at('new'), '--pg-version', '19'],
+    'initdb --pg-version': () => ['initdb', '-D', at('new'), '--pg-version', '20'],
     'initdb --pg-bindir': () => ['initdb', '-D', at('new'), '--pg-bindir', temporary.dir],
   };
   for (const [name, args] of Object.entries(commands))

@@ -80,7 +80,7 @@ describe('aurora import', function () {
     await refused(
       directory.dir,
       /error: .* is not a PostgreSQL data directory/,
-      /hint: Specify a data directory of PostgreSQL 17 or 18/,
+      /hint: Specify a data directory of PostgreSQL 17, 18 or 19/,
     );
     await server.stop('immediate');
     await fs.rm(path.join(server.dataDir, 'postmaster.pid'), { force: true });
@@ -239,7 +239,7 @@ describe('aurora import', function () {
     await refused(
       server.dataDir,
       /is of PostgreSQL 16/,
-      /hint: Specify a data directory of PostgreSQL 17 or 18/,
+      /hint: Specify a data directory of PostgreSQL 17, 18 or 19/,
     );
     await fs.writeFile(path.join(server.dataDir, 'PG_VERSION'), '18\n');
     const { status, stderr } = await aurora(['import', server.dataDir, '-D', root]);

@@ -96,7 +96,9 @@ describe('the tiers of tests', () => {
 
   it('run every job at night or before a release, and every test file with THOROUGH', () => {
     assert.deepEqual([...new Set(steps.map(({ name }) => name))].sort(), tiers.jobs.toSorted());
-    const thorough = filesOf(steps.filter(({ name }) => !['postgres-17', 'pgbouncer'].includes(name)));
+    const thorough = filesOf(
+      steps.filter(({ name }) => !['postgres-17', 'postgres-19', 'pgbouncer'].includes(name)),
+    );
     assert.deepEqual(
       tiers.all.filter((file) => !thorough.includes(file)),
       [],

@@ -49,11 +49,12 @@ describe('elect', () => {
   });
 
   it('refuses a volume of another major version, and does not fence its primary', async () => {
-    for (const node of nodes) node.postgresMajor = 19;
+    for (const node of nodes) node.postgresMajor = 20;
     up(1, 2, 3);
     await assert.rejects(run(), {
       code: 'VOLUME_OTHER_POSTGRES',
-      message: 'the volume belongs to PostgreSQL 19, but this release of OpenAurora runs PostgreSQL 17 or 18',
+      message:
+        'the volume belongs to PostgreSQL 20, but this release of OpenAurora runs PostgreSQL 17, 18 or 19',
     });
     assert.ok(nodes.every((node) => node.promised === 0));
   });

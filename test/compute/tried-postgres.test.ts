@@ -87,7 +87,7 @@ describe("the cached check of the last start's PostgreSQL", function () {
     assert.equal(await asked(), 0);
     await fs.writeFile(program, '#!/bin/sh\necho "postgres (PostgreSQL) 18.99"\n');
     assert.equal((await currentInstall(wishes('others'), install)).version, '18.99');
-    await fs.writeFile(program, '#!/bin/sh\necho "postgres (PostgreSQL) 19.0"\n');
+    await fs.writeFile(program, '#!/bin/sh\necho "postgres (PostgreSQL) 20.0"\n');
     await assert.rejects(currentInstall(wishes('others'), install), { code: 'CLUSTER_WRONG_POSTGRES' });
   });
 

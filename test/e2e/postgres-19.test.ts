@@ -40,7 +40,11 @@ describe('e2e: with PostgreSQL 19 installed', function () {
     let computes: Computes;
 
     before(async () => {
-      cluster = await TestCluster.start({ postgresMajor: 19, storageNodes: 1, settings: { autovacuum: 'off' } });
+      cluster = await TestCluster.start({
+        postgresMajor: 19,
+        storageNodes: 1,
+        settings: { autovacuum: 'off' },
+      });
       computes = new Computes(cluster);
       rig = await MembersRig.of(cluster);
     });
@@ -62,7 +66,9 @@ describe('e2e: with PostgreSQL 19 installed', function () {
       await crash();
       await cluster.sql('insert into decoded values (2)');
       assert.deepEqual(
-        await cluster.sql(`select data from pg_logical_slot_get_changes('s', null, null) where data ~ 'decoded'`),
+        await cluster.sql(
+          `select data from pg_logical_slot_get_changes('s', null, null) where data ~ 'decoded'`,
+        ),
         [1, 2].map((id) => ({ data: `table public.decoded: INSERT: id[integer]:${id}` })),
       );
       assert.equal(await one(cluster, 'show wal_level'), 'replica');
@@ -73,11 +79,14 @@ describe('e2e: with PostgreSQL 19 installed', function () {
     });
 
     it('repacks a table concurrently under load', async () => {
-      await cluster.sql('create table packed (id int primary key, n int); insert into packed select generate_series(1, 20000), 0');
+      await cluster.sql(
+        'create table packed (id int primary key, n int); insert into packed select generate_series(1, 20000), 0',
+      );
       const writer = await cluster.client();
       let [updates, isDone] = [0, false];
       const writing = (async () => {
-        while (!isDone) await writer.query(`update packed set n = n + 1 where id = ${1 + (updates++ % 20_000)}`);
+        while (!isDone)
+          await writer.query(`update packed set n = n + 1 where id = ${1 + (updates++ % 20_000)}`);
       })();
       await cluster.sql('repack (concurrently) packed').finally(() => (isDone = true));
       await writing;
@@ -109,7 +118,8 @@ describe('e2e: with PostgreSQL 19 installed', function () {
       const branch = await cluster.branch('scanning', null, { isAwaited: true });
       const pages = `select count(*)::int from pg_visibility('filled') where pd_all_visible`;
       await branch.sql('create extension pg_visibility');
-      const position = async (): Promise<number> => parseLsn(String(await one(branch, 'select pg_current_wal_insert_lsn()')));
+      const position = async (): Promise<number> =>
+        parseLsn(String(await one(branch, 'select pg_current_wal_insert_lsn()')));
       const before = await position();
       assert.equal(await one(branch, 'select count(*)::int from filled'), 30_000);
       const written = (await position()) - before;
@@ -117,7 +127,8 @@ describe('e2e: with PostgreSQL 19 installed', function () {
       await rig.aurora('branch', 'delete', 'scanning');
     });
 
-    it('refuses certificates by host name', () => rig.refuses(/pg_hosts\.conf/, 'config', 'set', 'ssl_sni=on'));
+    it('refuses certificates by host name', () =>
+      rig.refuses(/pg_hosts\.conf/, 'config', 'set', 'ssl_sni=on'));
 
     it('is described by our psql as by its own', async () => {
       await cluster.sql(`create schema d; set search_path = d;
@@ -128,8 +139,12 @@ describe('e2e: with PostgreSQL 19 installed', function () {
         create publication most for all tables except (table left_out, parted), all sequences;
         create publication few for table parent; create publication of_d for tables in schema d;
         comment on publication most is 'nearly all'`);
-      await cluster.sql(`create subscription sub connection 'dbname=none' publication most with (connect = false)`);
-      const commands = ['d+ d.*', 'd d.*', 'dn d', 'dRp', 'dRp+', 'dRs+', 'dX d.*', 'dX+ d.*'].map((name) => `\\${name}`);
+      await cluster.sql(
+        `create subscription sub connection 'dbname=none' publication most with (connect = false)`,
+      );
+      const commands = ['d+ d.*', 'd d.*', 'dn d', 'dRp', 'dRp+', 'dRs+', 'dX d.*', 'dX+ d.*'].map(
+        (name) => `\\${name}`,
+      );
       const [invocation, env] = [c('', ...commands), baseEnv(cluster)];
       const theirs = await runProcess([path.join(install.bindir, 'psql')], invocation, env);
       assert.match(theirs.stdout, /Excluded from publications/);
@@ -139,11 +154,19 @@ describe('e2e: with PostgreSQL 19 installed', function () {
     it('has the control data of its pg_controldata', async () => {
       const dataDir = path.join(cluster.computeDir, 'pgdata');
       await cluster.sql('checkpoint');
-      const theirs = execFileSync(path.join(install.bindir, 'pg_controldata'), [dataDir], { encoding: 'utf8' });
-      const lines = theirs.trim().split('\n').filter((line) => !/modified|Time of/.test(line));
+      const theirs = execFileSync(path.join(install.bindir, 'pg_controldata'), [dataDir], {
+        encoding: 'utf8',
+      });
+      const lines = theirs
+        .trim()
+        .split('\n')
+        .filter((line) => !/modified|Time of/.test(line));
       await eventually('storage has the checkpoint', async () => {
         const ours = (await rig.aurora('controldata')).split('\n');
-        assert.deepEqual(lines.filter((line) => !ours.includes(line) && !line.includes('checkpoint')), []);
+        assert.deepEqual(
+          lines.filter((line) => !ours.includes(line) && !line.includes('checkpoint')),
+          [],
+        );
         return lines.every((line) => ours.includes(line));
       });
     });
@@ -177,8 +200,21 @@ describe('e2e: with PostgreSQL 19 installed', function () {
         try {
           await load(old);
           for (const server of [old, next]) await server.stop();
-          const args = ['-b', old.install.bindir, '-d', old.dataDir, '-D', next.dataDir, '-U', 'postgres', '--no-sync'];
-          execFileSync(path.join(install.bindir, 'pg_upgrade'), args, { ...credentials(install), cwd: next.socketDir });
+          const args = [
+            '-b',
+            old.install.bindir,
+            '-d',
+            old.dataDir,
+            '-D',
+            next.dataDir,
+            '-U',
+            'postgres',
+            '--no-sync',
+          ];
+          execFileSync(path.join(install.bindir, 'pg_upgrade'), args, {
+            ...credentials(install),
+            cwd: next.socketDir,
+          });
           await next.start();
           return await next.sql(ROWS);
         } finally {
@@ -211,7 +247,8 @@ describe('e2e: with PostgreSQL 19 installed', function () {
           await rig.aurora('restore', `file://${cluster.root}/backups/${id}`, '--storage-nodes=1', ...place);
           restored.poll();
           await restored.start();
-          for (const server of [cluster, branch, restored]) assert.deepEqual(await server.sql(ROWS), expected);
+          for (const server of [cluster, branch, restored])
+            assert.deepEqual(await server.sql(ROWS), expected);
         } finally {
           await restored.destroy();
         }
@@ -229,7 +266,10 @@ describe('e2e: with PostgreSQL 19 installed', function () {
         await cluster.eraseCompute();
         await cluster.start();
         const [{ locked }] = expected as [{ locked: { n: number }[] }];
-        assert.equal(await one(cluster, 'select sum(n)::int from locked'), locked.reduce((sum, { n }) => sum + n + 1, 0));
+        assert.equal(
+          await one(cluster, 'select sum(n)::int from locked'),
+          locked.reduce((sum, { n }) => sum + n + 1, 0),
+        );
         await cluster.sql('vacuum (freeze) locked');
         await cluster.amcheck();
         await rig.audit();

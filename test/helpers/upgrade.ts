@@ -1,21 +1,21 @@
-/** PostgreSQL's own programs as the judges of an upgrade from the oldest major version to the default one. */
+/** PostgreSQL's own programs as the judges of an upgrade from the oldest major version to the default one, or to a later PG_MAJOR. */
 import assert from 'node:assert/strict';
 import { execFile } from 'node:child_process';
 import path from 'node:path';
 import { promisify } from 'node:util';
 import { DEFAULT_MAJOR, MAJORS } from '../../src/engine/majors.js';
 import type { TestCluster } from './cluster.js';
-import { testPostgres } from './major.js';
+import { TEST_MAJOR, testPostgres } from './major.js';
 import { runStep, type SqlStep } from './sql-schema.js';
 
 export const OLD = MAJORS[0]!.postgresMajor;
-export const NEW = DEFAULT_MAJOR.postgresMajor;
+export const NEW = Math.max(DEFAULT_MAJOR.postgresMajor, TEST_MAJOR.postgresMajor);
 export const UPGRADE = ['upgrade', '--to', String(NEW)];
 
 type Server = Pick<TestCluster, 'socketDir' | 'port'>;
 
 async function client(program: string, { socketDir, port }: Server, ...args: string[]): Promise<string> {
-  const { bindir } = await testPostgres(DEFAULT_MAJOR);
+  const { bindir } = await testPostgres({ postgresMajor: NEW });
   const address = ['-h', socketDir, '-p', String(port), '-U', 'postgres'];
   const { stdout } = await promisify(execFile)(path.join(bindir, program), [...address, ...args], {
     maxBuffer: 2 ** 28,

@@ -101,7 +101,7 @@ for (const script of ['quickstart.js', 'test.js'])
 
     it('refuses an AURORA_PG_BINDIR without PostgreSQL', () => {
       const { status, stderr } = run(['--yes'], { env: { AURORA_PG_BINDIR: temp.dir } });
-      assert.match(stderr, /there is no PostgreSQL 18 in /);
+      assert.match(stderr, /there is no PostgreSQL 18 or 19 in /);
       assert.deepEqual([status, calls()], [1, '']);
     });
   });

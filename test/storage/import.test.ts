@@ -321,7 +321,7 @@ describe('the import of a data directory', function () {
       await changed(
         'global/pg_control',
         (b) => sealControl((b.writeUInt32LE(1, 12), b)),
-        () => refused('CONTROL_UNSUPPORTED', /PostgreSQL 17 or 18/),
+        () => refused('CONTROL_UNSUPPORTED', /PostgreSQL 17, 18 or 19/),
       );
       await changed(
         'global/pg_control',

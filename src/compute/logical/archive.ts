@@ -21,7 +21,7 @@ export interface Entry {
   readonly needs: readonly number[];
 }
 
-/** That of PostgreSQL 17 and 18 (pg_backup_archiver.h): the signature, version 1.16.0, the sizes of numbers, the format. */
+/** That of PostgreSQL 17 to 19 (pg_backup_archiver.h): the signature, version 1.16.0, the sizes of numbers, the format. */
 const HEADER = Buffer.from([...Buffer.from('PGDMP'), 1, 16, 0, 4, 8, 1]);
 const SECTION_NONE = 1;
 const SECTION_POST_DATA = 4;

@@ -150,6 +150,8 @@ export async function startReplica(
     }
     const madeMs = performance.now() - begun;
     const relay = new LogRelay(links, log);
+    // PostgreSQL 19 does not ask a server for WAL beyond the position that the server reports.
+    relay.heard(point.lsn);
     const server = new ReplicationServer(relay, {
       socketPath: path.join(socketDir, `.s.PGSQL.${config.port}`),
       owner: install.runAs,

@@ -132,17 +132,17 @@ describe('the page store, with other formats,', () => {
   });
 
   it('refuses a volume of another major version of PostgreSQL, and its branch', async () => {
-    const store = await directory.store('major-19');
-    const control = { ...controlAt(START), postgresMajor: 19 };
+    const store = await directory.store('major-20');
+    const control = { ...controlAt(START), postgresMajor: 20 };
     store.beginImport(START).finish(control, control.lastRecordLsn);
     const log = new WrittenLog(new Ingester(store, { secret: null }));
     writeParentHistory(log);
-    const branch = await branchOf({ store, log }, directory, 'major-19-branch', {});
+    const branch = await branchOf({ store, log }, directory, 'major-20-branch', {});
     for (const each of [branch.store, store]) await directory.close(each);
-    for (const name of ['major-19', 'major-19-branch'])
+    for (const name of ['major-20', 'major-20-branch'])
       await assert.rejects(directory.store(name), {
         code: 'VOLUME_OTHER_POSTGRES',
-        message: new RegExp(`${name} belongs to PostgreSQL 19, but .* runs PostgreSQL 17 or 18$`),
+        message: new RegExp(`${name} belongs to PostgreSQL 20, but .* runs PostgreSQL 17, 18 or 19$`),
       });
   });
 

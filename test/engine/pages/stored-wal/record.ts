@@ -23,13 +23,18 @@ const FIRST_USER_OID = 16384;
 
 const log = await recordLog({ full_page_writes: 'off' }, async (server) => {
   await runSqlFile(await server.client(), 'visibility.sql');
-  if (TEST_MAJOR.decodesOnDemand) await server.sql(`select pg_create_logical_replication_slot('s', 'pgoutput')`);
+  if (TEST_MAJOR.decodesOnDemand)
+    await server.sql(`select pg_create_logical_replication_slot('s', 'pgoutput')`);
 });
 try {
   const control = await fs.readFile(path.join(log.baseDir, 'global', 'pg_control'));
   await fs.cp(path.join(log.finalDir, 'pg_wal'), path.join(log.baseDir, 'pg_wal'), { recursive: true });
   const settings = { restore_command: 'false', hot_standby: 'off', autovacuum: 'off' };
-  const recovered = await startPlainPostgres({ copyOf: log.baseDir, signalFile: 'recovery.signal', settings });
+  const recovered = await startPlainPostgres({
+    copyOf: log.baseDir,
+    signalFile: 'recovery.signal',
+    settings,
+  });
   try {
     await recovered.stop();
     const forks: Recording['forks'] = [];
@@ -42,13 +47,17 @@ try {
       .filter(([name]) => name.startsWith('multixact'))
       .map(([name, page]) => [name, digestOf(page, null)]);
     const run = (program: string, ...args: string[]): string =>
-      execFileSync(path.join(recovered.install.bindir, program), args, { encoding: 'utf8', maxBuffer: 2 ** 26 });
+      execFileSync(path.join(recovered.install.bindir, program), args, {
+        encoding: 'utf8',
+        maxBuffer: 2 ** 26,
+      });
     const shown = (label: string): string | undefined =>
       new RegExp(`${label}: +(\\w+)`).exec(run('pg_controldata', log.finalDir))?.[1];
     const [begin, end] = [log.importLsn, log.records.at(-1)!.endLsn];
     const directory = await openWalDirectory(log.finalDir);
     let wal = Buffer.alloc(0);
-    while (begin + wal.length < end) wal = Buffer.concat([wal, await directory.read(lsn(begin + wal.length), end)]);
+    while (begin + wal.length < end)
+      wal = Buffer.concat([wal, await directory.read(lsn(begin + wal.length), end)]);
     await directory.close();
     const recording: Recording = {
       control: control.toString('base64'),
@@ -61,11 +70,22 @@ try {
         nextMultiOffset: Number(shown('NextMultiOffset')),
         ...(shown('logical decoding') && { logicalDecoding: shown('logical decoding') === 'on' }),
       },
-      lines: run('pg_waldump', '-p', path.join(log.finalDir, 'pg_wal'), '-s', formatLsn(begin), '-e', formatLsn(end))
+      lines: run(
+        'pg_waldump',
+        '-p',
+        path.join(log.finalDir, 'pg_wal'),
+        '-s',
+        formatLsn(begin),
+        '-e',
+        formatLsn(end),
+      )
         .split('\n')
         .filter((line) => /^rmgr: (?!Transaction)/.test(line)),
     };
-    await fs.writeFile(recordingFile(TEST_MAJOR.postgresMajor), brotliCompressSync(JSON.stringify(recording)));
+    await fs.writeFile(
+      recordingFile(TEST_MAJOR.postgresMajor),
+      brotliCompressSync(JSON.stringify(recording)),
+    );
   } finally {
     await recovered.destroy();
   }

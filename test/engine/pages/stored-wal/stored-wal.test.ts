@@ -3,7 +3,11 @@ import assert from 'node:assert/strict';
 import { readFileSync } from 'node:fs';
 import { brotliDecompressSync } from 'node:zlib';
 import { pageIdentity, passRecords } from '../../../../src/engine/control/append.js';
-import { buildControlFile, initialControlState, parseControlFile } from '../../../../src/engine/control/index.js';
+import {
+  buildControlFile,
+  initialControlState,
+  parseControlFile,
+} from '../../../../src/engine/control/index.js';
 import type { SlruName } from '../../../../src/engine/page/slru.js';
 import { Ingester } from '../../../../src/engine/pages/ingest.js';
 import type { PageStore } from '../../../../src/engine/pages/store.js';
@@ -18,7 +22,10 @@ describe('recorded WAL of PostgreSQL 19', function () {
   this.timeout(60_000);
   const recording = JSON.parse(brotliDecompressSync(readFileSync(recordingFile(19))).toString()) as Recording;
   const wal = Buffer.from(recording.wal, 'base64');
-  const start = initialControlState(parseControlFile(Buffer.from(recording.control, 'base64')), recording.begin);
+  const start = initialControlState(
+    parseControlFile(Buffer.from(recording.control, 'base64')),
+    recording.begin,
+  );
   let records: WalRecord[];
   let directory: StoreDirectory;
   let store: PageStore;
@@ -38,7 +45,9 @@ describe('recorded WAL of PostgreSQL 19', function () {
   it('gives the pages of its recovery, with their LSNs, pd_prune_xid and visibility maps', () => {
     assert.ok(recording.forks.length > 10);
     for (const { pages, ...key } of recording.forks) {
-      const ours = pages.map((_, blkno) => digestOf(store.getPage({ ...key, blkno }, store.appliedLsn), key.fork));
+      const ours = pages.map((_, blkno) =>
+        digestOf(store.getPage({ ...key, blkno }, store.appliedLsn), key.fork),
+      );
       assert.deepEqual(ours, pages, `relation ${key.relNumber}, fork ${key.fork}`);
     }
   });
