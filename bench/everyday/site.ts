@@ -63,15 +63,11 @@ export class Site implements System {
   private async spawn(program: string, args: string[], variables: NodeJS.ProcessEnv): Promise<void> {
     const inherited = Object.entries(process.env).filter(([name]) => !name.startsWith('PG'));
     const env = { ...Object.fromEntries(inherited), PGUSER: this.server.user, ...variables };
-    const output = await fs.open(path.join(this.directory, 'output'), 'w');
-    try {
-      const { directory: cwd, signal } = this;
-      const child = spawn(program, args, { cwd, env, signal, stdio: ['ignore', output.fd, 'pipe'] });
-      const [messages] = await Promise.all([text(child.stderr!), once(child, 'close')]);
-      if (child.exitCode !== 0)
-        throw new Error(`on ${this.name}, "${[program, ...args].join(' ')}" has failed: ${messages}`);
-    } finally {
-      await output.close();
-    }
+    await using output = await fs.open(path.join(this.directory, 'output'), 'w');
+    const { directory: cwd, signal } = this;
+    const child = spawn(program, args, { cwd, env, signal, stdio: ['ignore', output.fd, 'pipe'] });
+    const [messages] = await Promise.all([text(child.stderr!), once(child, 'close')]);
+    if (child.exitCode !== 0)
+      throw new Error(`on ${this.name}, "${[program, ...args].join(' ')}" has failed: ${messages}`);
   }
 }

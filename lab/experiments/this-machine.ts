@@ -62,36 +62,32 @@ async function syncs(bench: Bench, logInPlace: boolean): Promise<Figures> {
 /** A message's round trip between two threads of this process. */
 async function roundTrips(bench: Bench, isLocal: boolean): Promise<Figures> {
   const listen = isLocal ? { path: path.join(await bench.folder(), 's') } : { host: '127.0.0.1', port: 0 };
-  const echo = new Worker(ECHO, { eval: true, workerData: listen });
+  await using echo = new Worker(ECHO, { eval: true, workerData: listen });
+  const [address] = (await once(echo, 'message')) as [string | net.AddressInfo];
+  const to = typeof address === 'string' ? { path: address } : { host: '127.0.0.1', port: address.port };
+  const socket = net.connect({ ...to, noDelay: true });
   try {
-    const [address] = (await once(echo, 'message')) as [string | net.AddressInfo];
-    const to = typeof address === 'string' ? { path: address } : { host: '127.0.0.1', port: address.port };
-    const socket = net.connect({ ...to, noDelay: true });
-    try {
-      await once(socket, 'connect');
-      const bytes = Buffer.alloc(COMMIT_BYTES, 1);
-      let missing = 0;
-      let back = (): void => undefined;
-      socket.on('data', (part: Buffer) => {
-        missing -= part.length;
-        if (missing === 0) back();
+    await once(socket, 'connect');
+    const bytes = Buffer.alloc(COMMIT_BYTES, 1);
+    let missing = 0;
+    let back = (): void => undefined;
+    socket.on('data', (part: Buffer) => {
+      missing -= part.length;
+      if (missing === 0) back();
+    });
+    const broken = once(socket, 'close').then(() => {
+      throw new Error('the connection has ended');
+    });
+    broken.catch(() => undefined); // it always ends when the measurement is over
+    const trip = (): Promise<void> =>
+      new Promise((resolve) => {
+        missing = bytes.length;
+        back = resolve;
+        socket.write(bytes);
       });
-      const broken = once(socket, 'close').then(() => {
-        throw new Error('the connection has ended');
-      });
-      broken.catch(() => undefined); // it always ends when the measurement is over
-      const trip = (): Promise<void> =>
-        new Promise((resolve) => {
-          missing = bytes.length;
-          back = resolve;
-          socket.write(bytes);
-        });
-      return await Promise.race([waits(times(bench.plan), trip), broken]);
-    } finally {
-      socket.destroy();
-    }
+    return await Promise.race([waits(times(bench.plan), trip), broken]);
   } finally {
-    await echo.terminate();
+    socket.destroy();
   }
 }
 

@@ -190,13 +190,9 @@ export class Worker implements BenchServices {
 
   /** Returns a part of a file; an empty one at its end. */
   async read(file: string, position: number): Promise<Buffer> {
-    const handle = await fs.open(file);
-    try {
-      const { buffer, bytesRead } = await handle.read({ buffer: Buffer.alloc(CHUNK_BYTES), position });
-      return Buffer.from(buffer.subarray(0, bytesRead));
-    } finally {
-      await handle.close();
-    }
+    await using handle = await fs.open(file);
+    const { buffer, bytesRead } = await handle.read({ buffer: Buffer.alloc(CHUNK_BYTES), position });
+    return Buffer.from(buffer.subarray(0, bytesRead));
   }
 
   private async changedFiles(): Promise<Map<string, number>> {

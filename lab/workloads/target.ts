@@ -139,10 +139,6 @@ export async function runProgram(
 
 /** Runs `work` with an empty directory for a program's files, and removes it. */
 export async function withDirectory<T>(work: (directory: string) => Promise<T>): Promise<T> {
-  const directory = await fs.mkdtemp(path.join(os.tmpdir(), 'oa-load-'));
-  try {
-    return await work(directory);
-  } finally {
-    await fs.rm(directory, { recursive: true, force: true });
-  }
+  await using directory = await fs.mkdtempDisposable(path.join(os.tmpdir(), 'oa-load-'));
+  return await work(directory.path);
 }

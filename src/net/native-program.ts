@@ -62,13 +62,9 @@ async function compileOnce(inputs: readonly string[], file: string): Promise<str
   if (await isThere(file)) return file;
   const [compiler, ...words] = compilerCommand();
   await fs.mkdir(path.dirname(file), { recursive: true });
-  const scratch = await fs.mkdtemp(`${file}.`);
-  try {
-    const made = path.join(scratch, 'made');
-    await promisify(execFile)(compiler!, [...words, '-O2', '-Wall', '-Wextra', '-o', made, ...inputs]);
-    await fs.rename(made, file);
-    return file;
-  } finally {
-    await fs.rm(scratch, { recursive: true, force: true });
-  }
+  await using scratch = await fs.mkdtempDisposable(`${file}.`);
+  const made = path.join(scratch.path, 'made');
+  await promisify(execFile)(compiler!, [...words, '-O2', '-Wall', '-Wextra', '-o', made, ...inputs]);
+  await fs.rename(made, file);
+  return file;
 }

@@ -68,6 +68,10 @@ export class RequestClient extends EventEmitter<StorageClientEvents> {
     this.connection.close();
   }
 
+  [Symbol.dispose](): void {
+    this.close();
+  }
+
   /** Closes the connection at once, dropping unsent frames. */
   destroy(reason: DbError | null = null): void {
     this.connection.destroy(reason);

@@ -66,29 +66,25 @@ export async function libraryDirectory(install: PgInstall): Promise<string> {
 type Answer = Pick<Inventory, 'extensions' | 'collations'> & { readonly directory: string };
 
 async function askCluster(install: PgInstall, locales: readonly string[]): Promise<Answer> {
-  const dataDir = await fs.mkdtemp(path.join(os.tmpdir(), 'aurora-inventory-'));
-  try {
-    await giveTo(install, dataDir);
-    await runInitdb(install, dataDir, ['--no-sync', '--no-locale', '--encoding=UTF8', '--auth=reject']);
-    await fs.writeFile(path.join(dataDir, 'locales.json'), JSON.stringify(locales), { mode: 0o600 });
-    await giveTo(install, path.join(dataDir, 'locales.json'));
-    // Not with exit_on_error, which would also end it at the errors that the script catches.
-    const args = ['--single', '-j', '-F', '-D', dataDir, 'postgres'];
-    const server = serverCommand(install, args, {});
-    const running = promisify(execFile)(server.file, server.args, {
-      ...server.options,
-      cwd: '/',
-      timeout: QUERY_MS,
-    });
-    running.child.stdin!.on('error', () => undefined).end(SCRIPT); // its exit status says why it stopped reading
-    const { stderr } = await running;
-    const answer = path.join(dataDir, 'inventory.json');
-    if (existsSync(answer)) return JSON.parse(await fs.readFile(answer, 'utf8')) as Answer;
-    const why = /ERROR: +(.*)/.exec(stderr)?.[1] ?? stderr.trim();
-    throw new DbError('CLUSTER_INITDB', `could not examine PostgreSQL in ${install.bindir}: ${why}`);
-  } finally {
-    await fs.rm(dataDir, { recursive: true, force: true });
-  }
+  await using dataDir = await fs.mkdtempDisposable(path.join(os.tmpdir(), 'aurora-inventory-'));
+  await giveTo(install, dataDir.path);
+  await runInitdb(install, dataDir.path, ['--no-sync', '--no-locale', '--encoding=UTF8', '--auth=reject']);
+  await fs.writeFile(path.join(dataDir.path, 'locales.json'), JSON.stringify(locales), { mode: 0o600 });
+  await giveTo(install, path.join(dataDir.path, 'locales.json'));
+  // Not with exit_on_error, which would also end it at the errors that the script catches.
+  const args = ['--single', '-j', '-F', '-D', dataDir.path, 'postgres'];
+  const server = serverCommand(install, args, {});
+  const running = promisify(execFile)(server.file, server.args, {
+    ...server.options,
+    cwd: '/',
+    timeout: QUERY_MS,
+  });
+  running.child.stdin!.on('error', () => undefined).end(SCRIPT); // its exit status says why it stopped reading
+  const { stderr } = await running;
+  const answer = path.join(dataDir.path, 'inventory.json');
+  if (existsSync(answer)) return JSON.parse(await fs.readFile(answer, 'utf8')) as Answer;
+  const why = /ERROR: +(.*)/.exec(stderr)?.[1] ?? stderr.trim();
+  throw new DbError('CLUSTER_INITDB', `could not examine PostgreSQL in ${install.bindir}: ${why}`);
 }
 
 /** The name of a module in Inventory, from the way in which a function or a setting names it. */

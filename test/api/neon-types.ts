@@ -38,17 +38,13 @@ export async function typeErrors(installed: string, answers: readonly Answer[]):
       `const got${i} = ${JSON.stringify(data)} as const; export const ${method}${i}: Answer<'${method}'> = got${i};`,
   );
   // Below `installed`, the import is found.
-  const directory = await fs.mkdtemp(path.join(installed, 'answers-'));
-  try {
-    await fs.writeFile(path.join(directory, 'answers.ts'), [PREAMBLE, ...lines].join('\n'));
-    const compilerOptions = { strict: true, noEmit: true, skipLibCheck: true, module: 'nodenext', types: [] };
-    await fs.writeFile(path.join(directory, 'tsconfig.json'), JSON.stringify({ compilerOptions }));
-    const tsc = path.join(createRequire(import.meta.url).resolve('typescript/package.json'), '../bin/tsc');
-    return await promisify(execFile)(process.execPath, [tsc, '-p', directory]).then(
-      () => '',
-      (err: Error & { stdout?: string }) => err.stdout || err.message,
-    );
-  } finally {
-    await fs.rm(directory, { recursive: true });
-  }
+  await using directory = await fs.mkdtempDisposable(path.join(installed, 'answers-'));
+  await fs.writeFile(path.join(directory.path, 'answers.ts'), [PREAMBLE, ...lines].join('\n'));
+  const compilerOptions = { strict: true, noEmit: true, skipLibCheck: true, module: 'nodenext', types: [] };
+  await fs.writeFile(path.join(directory.path, 'tsconfig.json'), JSON.stringify({ compilerOptions }));
+  const tsc = path.join(createRequire(import.meta.url).resolve('typescript/package.json'), '../bin/tsc');
+  return await promisify(execFile)(process.execPath, [tsc, '-p', directory.path]).then(
+    () => '',
+    (err: Error & { stdout?: string }) => err.stdout || err.message,
+  );
 }

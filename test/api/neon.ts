@@ -196,15 +196,11 @@ async function inside(installed: string, root: string): Promise<void> {
 
   const tls = ['--domain', DOMAIN, '--ssl-cert', certFile, '--ssl-key', keyFile];
   const args = [PROGRAM, 'gateway', '-D', cluster.directory, '--branches', '--port', GATEWAY_PORT, ...tls];
-  const gateway = spawn(process.execPath, args, { stdio: ['ignore', 'pipe', 'inherit'] });
-  try {
-    await once(gateway.stdout, 'data');
-    await serving(['--gateway', `127.0.0.1:${GATEWAY_PORT}`, '--gateway-domain', DOMAIN], () =>
-      withTool(installed, key, home, /^ep-[\w-]+\.db\.test:6432$/),
-    );
-  } finally {
-    gateway.kill();
-  }
+  using gateway = spawn(process.execPath, args, { stdio: ['ignore', 'pipe', 'inherit'] });
+  await once(gateway.stdout, 'data');
+  await serving(['--gateway', `127.0.0.1:${GATEWAY_PORT}`, '--gateway-domain', DOMAIN], () =>
+    withTool(installed, key, home, /^ep-[\w-]+\.db\.test:6432$/),
+  );
 }
 
 async function outside(given: string | undefined): Promise<void> {

@@ -70,52 +70,48 @@ describe('after a failed write', function () {
   /** Records a table's changes over three segments, with settings files among them. Returns an LSN in the first. */
   async function record(): Promise<Lsn> {
     const settings = { wal_keep_size: '1GB', autovacuum: 'off' };
-    const pg = await startPlainPostgres({ initdbArgs: ['--wal-segsize=1'], settings });
-    try {
-      const value = async (query: string): Promise<string> =>
-        String(Object.values((await pg.sql(query))[0]!)[0]);
-      await pg.sql('create table t as select i, md5(i::text) as v from generate_series(1, 200) i');
-      const table = await value("select pg_relation_filepath('t')");
-      await pg.stop();
-      const base = scratch.path('pgdata');
-      await run('cp', ['-a', pg.dataDir, base]);
-      // Each trial reads every page, so only the table stays, and pg_subscription, which a restore reads.
-      const stay = [table, 'global/6100'].flatMap((file) => ['!', '-path', `${base}/${file}`]);
-      await run('find', [
-        `${base}/base`,
-        `${base}/global`,
-        '-type',
-        'f',
-        '-name',
-        '[0-9]*',
-        ...stay,
-        '-delete',
-      ]);
-      source = await openSourceCluster(base);
-      await pg.start();
-      const change = async (file: string): Promise<void> => {
-        const message = encodeFileMessage(SECRET, file, Buffer.from(`# newer ${file}\n`)).toString('hex');
-        await pg.sql(
-          `update t set v = md5(v); select pg_logical_emit_message(false, '${FILE_MESSAGE_PREFIX}', '\\x${message}'::bytea)`,
-        );
-      };
-      await change('pg_ident.conf');
-      const middle = lsn(Number(await value("select pg_current_wal_insert_lsn() - '0/0'")));
-      for (const file of ['pg_hba.conf', 'postgresql.auto.conf']) {
-        await pg.sql('select pg_switch_wal()');
-        await change(file);
-      }
-      await pg.stop();
-      const { lsn: end } = await openSourceCluster(pg.dataDir);
-      const directory = await openWalDirectory(pg.dataDir);
-      wal = Buffer.alloc(0);
-      while (source.log.begin + wal.length < end)
-        wal = Buffer.concat([wal, await directory.read(lsn(source.log.begin + wal.length), end)]);
-      await directory.close();
-      return middle;
-    } finally {
-      await pg.destroy();
+    await using pg = await startPlainPostgres({ initdbArgs: ['--wal-segsize=1'], settings });
+    const value = async (query: string): Promise<string> =>
+      String(Object.values((await pg.sql(query))[0]!)[0]);
+    await pg.sql('create table t as select i, md5(i::text) as v from generate_series(1, 200) i');
+    const table = await value("select pg_relation_filepath('t')");
+    await pg.stop();
+    const base = scratch.path('pgdata');
+    await run('cp', ['-a', pg.dataDir, base]);
+    // Each trial reads every page, so only the table stays, and pg_subscription, which a restore reads.
+    const stay = [table, 'global/6100'].flatMap((file) => ['!', '-path', `${base}/${file}`]);
+    await run('find', [
+      `${base}/base`,
+      `${base}/global`,
+      '-type',
+      'f',
+      '-name',
+      '[0-9]*',
+      ...stay,
+      '-delete',
+    ]);
+    source = await openSourceCluster(base);
+    await pg.start();
+    const change = async (file: string): Promise<void> => {
+      const message = encodeFileMessage(SECRET, file, Buffer.from(`# newer ${file}\n`)).toString('hex');
+      await pg.sql(
+        `update t set v = md5(v); select pg_logical_emit_message(false, '${FILE_MESSAGE_PREFIX}', '\\x${message}'::bytea)`,
+      );
+    };
+    await change('pg_ident.conf');
+    const middle = lsn(Number(await value("select pg_current_wal_insert_lsn() - '0/0'")));
+    for (const file of ['pg_hba.conf', 'postgresql.auto.conf']) {
+      await pg.sql('select pg_switch_wal()');
+      await change(file);
     }
+    await pg.stop();
+    const { lsn: end } = await openSourceCluster(pg.dataDir);
+    const directory = await openWalDirectory(pg.dataDir);
+    wal = Buffer.alloc(0);
+    while (source.log.begin + wal.length < end)
+      wal = Buffer.concat([wal, await directory.read(lsn(source.log.begin + wal.length), end)]);
+    await directory.close();
+    return middle;
   }
 
   const walOf = (begin: number, end: number): Buffer =>

@@ -72,20 +72,16 @@ describe('when the backup destination loses objects,', function () {
   }
 
   async function restore(options: Partial<RestoreOptions> = {}): Promise<RestoredCluster> {
-    const copy = await TestCluster.place();
-    try {
-      const catalog = await openCatalog(`file://${place}`, passphrase);
-      return await restoreCluster({
-        root: copy.layout.root,
-        port: 5432,
-        storageNodes: 1,
-        catalog,
-        target: { kind: 'latest' },
-        ...options,
-      });
-    } finally {
-      await copy.destroy();
-    }
+    await using copy = await TestCluster.place();
+    const catalog = await openCatalog(`file://${place}`, passphrase);
+    return await restoreCluster({
+      root: copy.layout.root,
+      port: 5432,
+      storageNodes: 1,
+      catalog,
+      target: { kind: 'latest' },
+      ...options,
+    });
   }
 
   async function flipBit(file: string): Promise<void> {

@@ -75,19 +75,15 @@ describe('a copied or moved cluster', function () {
   };
   const told = (root: string): Told => {
     const layout = clusterLayout(root);
-    const manifest = Manifest.open(layout);
-    try {
-      const { storageNodes, computes, volume } = manifest;
-      return {
-        ports: storageNodes.map(({ port }) => port),
-        computePorts: computes.map(({ port }) => port),
-        directories: [...storageNodes, ...computes].map((each) => each.dir).concat(volume.socketDir),
-        secret: loadSecret(layout.secret).toString(),
-        fileSecret: loadFileSecret(layout.secret).toString(),
-      };
-    } finally {
-      manifest.close();
-    }
+    using manifest = Manifest.open(layout);
+    const { storageNodes, computes, volume } = manifest;
+    return {
+      ports: storageNodes.map(({ port }) => port),
+      computePorts: computes.map(({ port }) => port),
+      directories: [...storageNodes, ...computes].map((each) => each.dir).concat(volume.socketDir),
+      secret: loadSecret(layout.secret).toString(),
+      fileSecret: loadFileSecret(layout.secret).toString(),
+    };
   };
   const assertApart = (one: Told, other: Told): void => {
     for (const port of one.ports) assert.ok(port > 0 && !other.ports.includes(port), `port ${port}`);

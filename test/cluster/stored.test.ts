@@ -72,12 +72,8 @@ for (const name of storedClusters)
     const stop = (of: string, mode: 'fast' | 'immediate' = 'fast'): Promise<void> =>
       stopCluster({ root: of, mode, timeoutMs: PATIENCE_MS, wait: true });
     const withManifest = <T>(of: string, use: (manifest: Manifest) => T): T => {
-      const manifest = Manifest.open(clusterLayout(of));
-      try {
-        return use(manifest);
-      } finally {
-        manifest.close();
-      }
+      using manifest = Manifest.open(clusterLayout(of));
+      return use(manifest);
     };
     /** Rows of the last statement, as text. */
     const sql = async (of: string, text: string, compute?: string): Promise<string> => {

@@ -160,7 +160,7 @@ describe('aurora export', function () {
       await archiveLog(node, replayFrom, archive);
     });
 
-    const recovered = await startPlainPostgres({
+    await using recovered = await startPlainPostgres({
       copyOf: directory.path('base'),
       settings: {
         restore_command: `cp "${archive}/%f" "%p"`,
@@ -169,22 +169,14 @@ describe('aurora export', function () {
         recovery_target_action: 'promote',
       },
     });
-    try {
-      succeeded(await exportTo('there', ['--as-of', target]));
-      const exported = await startPlainPostgres({ copyOf: directory.path('there') });
-      try {
-        assert.deepEqual(await recovered.sql('select n from later'), [{ n: 1 }]);
-        const [ours, theirs] = [await exported.client(), await recovered.client()];
-        assert.equal(
-          difference(await fingerprint(ours), await fingerprint(theirs), ['exported', 'recovered']),
-          '',
-        );
-      } finally {
-        await exported.destroy();
-      }
-    } finally {
-      await recovered.destroy();
-    }
+    succeeded(await exportTo('there', ['--as-of', target]));
+    await using exported = await startPlainPostgres({ copyOf: directory.path('there') });
+    assert.deepEqual(await recovered.sql('select n from later'), [{ n: 1 }]);
+    const [ours, theirs] = [await exported.client(), await recovered.client()];
+    assert.equal(
+      difference(await fingerprint(ours), await fingerprint(theirs), ['exported', 'recovered']),
+      '',
+    );
   });
 
   it('exports an earlier point in time, and the last commits of a stopped primary', async () => {
@@ -195,12 +187,8 @@ describe('aurora export', function () {
       const { status, stderr, stdout } = await exportTo(name, ['--silent', ...args]);
       assert.deepEqual([status, stdout], [0, '']);
       assert.match(stderr, args.length === 0 ? /^$/ : /^note: .* unlogged .*public\.scratch.*\n$/);
-      const server = await startPlainPostgres({ copyOf: directory.path(name) });
-      try {
-        return (await server.sql('select count(*)::int as rows, max(id) from item'))[0];
-      } finally {
-        await server.destroy();
-      }
+      await using server = await startPlainPostgres({ copyOf: directory.path(name) });
+      return (await server.sql('select count(*)::int as rows, max(id) from item'))[0];
     };
     assert.deepEqual(await rowsIn('then', ['--as-of', beforeLoss]), { rows: 5000, max: 5000 });
     assert.deepEqual(await rowsIn('now', []), last);

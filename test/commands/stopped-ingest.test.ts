@@ -78,38 +78,34 @@ class BrokenCluster {
     const writerId = 'test';
     let next: EpochHistory | undefined;
     for (const node of cluster.storageNodes) {
-      const client = await StorageClient.connect(node, {
+      using client = await StorageClient.connect(node, {
         secret,
         volumeId: volume.id,
         role: 'compute',
         clientId: writerId,
       });
-      try {
-        const { configuration } = await client.configuration();
-        const known = configuration ? { configuration } : {};
-        assert.equal((await client.promise({ epoch, writerId, ...known })).granted, true);
-        // History and tail come from the first node: the others may have got the epoch from it before we reach
-        // them.
-        if (!next) {
-          const { history } = await client.status();
-          const { recordStart, recordEnd } = await client.logTail(undefined, epoch);
-          this.applied = recordEnd;
-          this.placed = this.record(recordStart, recordEnd, BigInt(volume.systemIdentifier), damage);
-          next = [...history, { epoch, startLsn: recordEnd }];
-        }
-        const recordEnd = this.applied;
-        assert.equal(
-          (await client.startEpoch({ epoch, writerId, handshake: 1, history: next, ...known })).accepted,
-          true,
-        );
-        const { bytes, endLsn } = this.placed;
-        const acked = once(client, 'ack');
-        client.sendLog({ epoch, begin: recordEnd, commitLsn: recordEnd, bytes });
-        await acked;
-        client.sendLog({ epoch, begin: endLsn, commitLsn: endLsn, bytes: Buffer.alloc(0) });
-      } finally {
-        client.close();
+      const { configuration } = await client.configuration();
+      const known = configuration ? { configuration } : {};
+      assert.equal((await client.promise({ epoch, writerId, ...known })).granted, true);
+      // History and tail come from the first node: the others may have got the epoch from it before we reach
+      // them.
+      if (!next) {
+        const { history } = await client.status();
+        const { recordStart, recordEnd } = await client.logTail(undefined, epoch);
+        this.applied = recordEnd;
+        this.placed = this.record(recordStart, recordEnd, BigInt(volume.systemIdentifier), damage);
+        next = [...history, { epoch, startLsn: recordEnd }];
       }
+      const recordEnd = this.applied;
+      assert.equal(
+        (await client.startEpoch({ epoch, writerId, handshake: 1, history: next, ...known })).accepted,
+        true,
+      );
+      const { bytes, endLsn } = this.placed;
+      const acked = once(client, 'ack');
+      client.sendLog({ epoch, begin: recordEnd, commitLsn: recordEnd, bytes });
+      await acked;
+      client.sendLog({ epoch, begin: endLsn, commitLsn: endLsn, bytes: Buffer.alloc(0) });
     }
   }
 

@@ -116,43 +116,37 @@ describe('custom resource managers', function () {
 
   it('are named by the probe as by the server, and their records stop redo', async () => {
     await server.stop();
-    const loaded = await startPlainPostgres({
+    await using loaded = await startPlainPostgres({
       settings: { shared_preload_libraries: library, autovacuum: 'off' },
     });
-    try {
-      const listed = await loaded.sql(
-        'SELECT rm_id AS id, rm_name AS name FROM pg_get_wal_resource_managers() WHERE NOT rm_builtin',
-      );
-      const { install, dataDir } = loaded;
-      const seen = await probePreload({ install, dataDir, settings: { shared_preload_libraries: library } });
-      assert.deepEqual(seen.managers, listed);
+    const listed = await loaded.sql(
+      'SELECT rm_id AS id, rm_name AS name FROM pg_get_wal_resource_managers() WHERE NOT rm_builtin',
+    );
+    const { install, dataDir } = loaded;
+    const seen = await probePreload({ install, dataDir, settings: { shared_preload_libraries: library } });
+    assert.deepEqual(seen.managers, listed);
 
-      await loaded.sql(`CREATE FUNCTION write_note() RETURNS bigint LANGUAGE c AS '${library}'`);
-      const [row] = await loaded.sql(
-        `SELECT redo_lsn::text AS from, to_hex(write_note()) AS end, pg_walfile_name(redo_lsn) AS file FROM pg_control_checkpoint()`,
-      );
-      await loaded.sql('CREATE TABLE flushed ()'); // a commit flushes the WAL
-      const { from, end, file } = row as { from: string; end: string; file: string };
-      const rec = await findRecord(path.join(dataDir, 'pg_wal', file), from, 129);
-      assert.equal(rec.endLsn, Number.parseInt(end, 16));
-      assert.throws(
-        () => assertReplayable(rec),
-        (err) =>
-          isDbError(err, 'REDO_CUSTOM_RMGR') &&
-          err.message.includes(
-            `at ${formatLsn(rec.startLsn)}: custom resource manager 129 of an extension`,
-          ) &&
-          /shared_preload_libraries/.test(err.hint ?? ''),
-      );
-      assert.deepEqual(describeRecord(rec), {
-        rmgr: 'custom129',
-        name: 'UNKNOWN (0)',
-        desc: 'rmid: 129',
-        blockRefs: '',
-      });
-    } finally {
-      await loaded.destroy();
-    }
+    await loaded.sql(`CREATE FUNCTION write_note() RETURNS bigint LANGUAGE c AS '${library}'`);
+    const [row] = await loaded.sql(
+      `SELECT redo_lsn::text AS from, to_hex(write_note()) AS end, pg_walfile_name(redo_lsn) AS file FROM pg_control_checkpoint()`,
+    );
+    await loaded.sql('CREATE TABLE flushed ()'); // a commit flushes the WAL
+    const { from, end, file } = row as { from: string; end: string; file: string };
+    const rec = await findRecord(path.join(dataDir, 'pg_wal', file), from, 129);
+    assert.equal(rec.endLsn, Number.parseInt(end, 16));
+    assert.throws(
+      () => assertReplayable(rec),
+      (err) =>
+        isDbError(err, 'REDO_CUSTOM_RMGR') &&
+        err.message.includes(`at ${formatLsn(rec.startLsn)}: custom resource manager 129 of an extension`) &&
+        /shared_preload_libraries/.test(err.hint ?? ''),
+    );
+    assert.deepEqual(describeRecord(rec), {
+      rmgr: 'custom129',
+      name: 'UNKNOWN (0)',
+      desc: 'rmid: 129',
+      blockRefs: '',
+    });
   });
 
   async function withoutDirectories(): Promise<string[]> {

@@ -23,13 +23,9 @@ describe('the blocks that a server has in use', function () {
     const { dataDir, mapsDir } = prewarmer.pagein;
     new RemoteFiles(dataDir, mapsDir).create(file, blocks, { hasStamps: true });
     await fs.writeFile(path.join(mapsDir, file), Buffer.alloc(blocks, PRESENT));
-    const data = await fs.open(path.join(dataDir, file), 'r+');
-    try {
-      for (let block = 0; block < blocks; block += 2)
-        await data.write(Buffer.alloc(BLCKSZ, 1), 0, BLCKSZ, block * BLCKSZ);
-    } finally {
-      await data.close();
-    }
+    await using data = await fs.open(path.join(dataDir, file), 'r+');
+    for (let block = 0; block < blocks; block += 2)
+      await data.write(Buffer.alloc(BLCKSZ, 1), 0, BLCKSZ, block * BLCKSZ);
   }
 
   before(async function () {

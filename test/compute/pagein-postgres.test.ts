@@ -329,24 +329,20 @@ describe('PostgreSQL on demand-paged files', function () {
   it('ends the sessions at and behind the WAL gate when daemon and postmaster are killed', async () => {
     const file = path.join(plain.socketDir, 'shut');
     WalGate.create(file, 16 * 1024 ** 2, lsn(0)).close();
-    const daemon = spawn('cat');
-    try {
-      const env = { AURORA_PAGEIN_WALGATE: file, AURORA_PARENT_PID: String(daemon.pid) };
-      const server = await coldStart({ env });
-      const [other, ...sessions] = [await server.client(), await server.client(), await server.client()];
-      const waiting = `select from pg_stat_activity where wait_event = 'WalWrite' or wait_event = 'WALWrite'`;
-      await other.query(waiting); // with its catalogs
-      await fs.writeFile(file, Buffer.of(1), { flag: 'r+' }); // the lowest limit
-      const ended = Promise.allSettled(
-        sessions.map((session) => session.query(`select pg_logical_emit_message(true, 'test', 'x')`)),
-      );
-      await eventually('both wait', async () => (await other.query(waiting)).rows.length >= 2);
-      await server.killPostmaster();
-      daemon.kill();
-      await untilStopped(ended, AbortSignal.timeout(30_000));
-    } finally {
-      daemon.kill();
-    }
+    using daemon = spawn('cat');
+    const env = { AURORA_PAGEIN_WALGATE: file, AURORA_PARENT_PID: String(daemon.pid) };
+    const server = await coldStart({ env });
+    const [other, ...sessions] = [await server.client(), await server.client(), await server.client()];
+    const waiting = `select from pg_stat_activity where wait_event = 'WalWrite' or wait_event = 'WALWrite'`;
+    await other.query(waiting); // with its catalogs
+    await fs.writeFile(file, Buffer.of(1), { flag: 'r+' }); // the lowest limit
+    const ended = Promise.allSettled(
+      sessions.map((session) => session.query(`select pg_logical_emit_message(true, 'test', 'x')`)),
+    );
+    await eventually('both wait', async () => (await other.query(waiting)).rows.length >= 2);
+    await server.killPostmaster();
+    daemon.kill();
+    await untilStopped(ended, AbortSignal.timeout(30_000));
   });
 
   it('limits each way in which a table or an index grows, and no small statement', async () => {

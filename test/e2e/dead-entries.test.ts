@@ -140,20 +140,16 @@ describe('no index loses a row to a mark on a dead entry', function () {
   }
 
   async function switchOverTwice(cluster: TestCluster, queues: Queues): Promise<void> {
-    const computes = new Computes(cluster);
-    try {
-      await computes.add('second', { settings: SETTINGS });
-      const there = ['second', PRIMARY] as const;
-      const back = [PRIMARY, 'second'] as const;
-      for (const [name, former] of [there, back, there, back]) {
-        await promote({ root: cluster.layout.root, name, force: false, timeoutMs: PATIENCE_MS });
-        await computes.is(former, 'replica');
-        const client = await computes.client(name);
-        await queues.takeTurn(onClient(client));
-        await caughtUp(client, await computes.client(former));
-      }
-    } finally {
-      await computes.close();
+    await using computes = new Computes(cluster);
+    await computes.add('second', { settings: SETTINGS });
+    const there = ['second', PRIMARY] as const;
+    const back = [PRIMARY, 'second'] as const;
+    for (const [name, former] of [there, back, there, back]) {
+      await promote({ root: cluster.layout.root, name, force: false, timeoutMs: PATIENCE_MS });
+      await computes.is(former, 'replica');
+      const client = await computes.client(name);
+      await queues.takeTurn(onClient(client));
+      await caughtUp(client, await computes.client(former));
     }
   }
 

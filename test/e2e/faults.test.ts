@@ -111,27 +111,23 @@ describe('e2e: under faults,', function () {
     )[0]!;
     const pages: Buffer[] = [];
     for (const node of cluster.storageNodes) {
-      const client = await StorageClient.connect(node, {
+      using client = await StorageClient.connect(node, {
         secret: loadSecret(cluster.layout.secret),
         volumeId: (await cluster.status()).volume.id,
         role: 'tool',
         clientId: 'test',
       });
-      try {
-        pages.push(
-          await client.getPages({
-            spcOid: 1663,
-            dbOid: info['db'] as number,
-            relNumber: info['rel'] as number,
-            fork: 0,
-            blkno: 0,
-            count: 4,
-            lsn: target,
-          }),
-        );
-      } finally {
-        client.close();
-      }
+      pages.push(
+        await client.getPages({
+          spcOid: 1663,
+          dbOid: info['db'] as number,
+          relNumber: info['rel'] as number,
+          fork: 0,
+          blkno: 0,
+          count: 4,
+          lsn: target,
+        }),
+      );
     }
     assert.ok(pages[0]!.some((byte) => byte !== 0));
     assert.ok(

@@ -293,49 +293,39 @@ describe('indexes that this host would sort differently', function () {
   this.timeout(120_000);
 
   it('are named for another version of ICU, from the files of a data directory', async () => {
-    const server = await startPlainPostgres();
-    try {
-      await server.sql(
-        "create database words template template0 locale_provider icu icu_locale 'de' icu_rules '&a < z'",
-      );
-      await server.sql(
-        "create database plain template template0 locale_provider builtin builtin_locale 'C.UTF-8'",
-      );
-      await server.sql("update pg_database set datcollversion = '1.2' where datname = 'words'");
-      await server.stop();
-      const { notes, obstacles } = await surveyDirectory(server.dataDir, () =>
-        Promise.resolve(server.install),
-      );
-      assert.deepEqual(obstacles, []);
-      assert.match(
-        notes.join('\n'),
-        /^ICU locale "de" has version 1.2 there, but [\d.]+ here, for database "words": REINDEX[^\n]*$/,
-      );
-    } finally {
-      await server.destroy();
-    }
+    await using server = await startPlainPostgres();
+    await server.sql(
+      "create database words template template0 locale_provider icu icu_locale 'de' icu_rules '&a < z'",
+    );
+    await server.sql(
+      "create database plain template template0 locale_provider builtin builtin_locale 'C.UTF-8'",
+    );
+    await server.sql("update pg_database set datcollversion = '1.2' where datname = 'words'");
+    await server.stop();
+    const { notes, obstacles } = await surveyDirectory(server.dataDir, () => Promise.resolve(server.install));
+    assert.deepEqual(obstacles, []);
+    assert.match(
+      notes.join('\n'),
+      /^ICU locale "de" has version 1.2 there, but [\d.]+ here, for database "words": REINDEX[^\n]*$/,
+    );
   });
 
   it('are named for the trigrams of PostgreSQL 17 on another kind of processor', async () => {
-    const server = await startPlainPostgres({ postgresMajor: 17 });
-    try {
-      await server.sql(
-        'create extension pg_trgm; create table t (s text); create index words on t using gin (s gin_trgm_ops)',
-      );
-      const notes = async (): Promise<string> =>
-        (
-          await surveyServer(
-            (database) => server.client(database),
-            () => Promise.resolve(server.install),
-          )
-        ).notes.join('\n');
-      assert.doesNotMatch(await notes(), /trigrams/);
-      const other = hasSignedChar(process.arch) ? 'aarch64' : 'x86_64';
-      await server.sql(`create function public.version() returns text language sql return 'PostgreSQL 17.0 on ${other}-unknown-linux-gnu';
+    await using server = await startPlainPostgres({ postgresMajor: 17 });
+    await server.sql(
+      'create extension pg_trgm; create table t (s text); create index words on t using gin (s gin_trgm_ops)',
+    );
+    const notes = async (): Promise<string> =>
+      (
+        await surveyServer(
+          (database) => server.client(database),
+          () => Promise.resolve(server.install),
+        )
+      ).notes.join('\n');
+    assert.doesNotMatch(await notes(), /trigrams/);
+    const other = hasSignedChar(process.arch) ? 'aarch64' : 'x86_64';
+    await server.sql(`create function public.version() returns text language sql return 'PostgreSQL 17.0 on ${other}-unknown-linux-gnu';
         alter database postgres set search_path = public, pg_catalog`);
-      assert.match(await notes(), /sorts trigrams differently, for postgres.words: REINDEX/);
-    } finally {
-      await server.destroy();
-    }
+    assert.match(await notes(), /sorts trigrams differently, for postgres.words: REINDEX/);
   });
 });

@@ -204,20 +204,16 @@ describe('a cluster that follows PostgreSQL', function () {
       const { archivedLsn } = (await cluster.status()).backup!;
       return archivedLsn && parseLsn(archivedLsn) >= end;
     });
-    const restored = await TestCluster.place();
-    try {
-      const args = ['-D', restored.layout.root, '--storage-nodes', '1', '-p', String(await freePort())];
-      const { stderr } = await aurora(['restore', `file://${cluster.root}/backups`, ...args]);
-      assert.ok(existsSync(restored.layout.manifest), stderr);
-      restored.poll();
-      // The backups are not encrypted, so they lack the private key.
-      await assert.rejects(restored.start(), /TLS is not weakened/);
-      await restored.manager.start({ settings: { ssl: 'off' } });
-      assert.equal(await valueOf(restored, STATE['committed rows']!), rows);
-      await restored.sql('insert into t default values');
-    } finally {
-      await restored.destroy();
-    }
+    await using restored = await TestCluster.place();
+    const args = ['-D', restored.layout.root, '--storage-nodes', '1', '-p', String(await freePort())];
+    const { stderr } = await aurora(['restore', `file://${cluster.root}/backups`, ...args]);
+    assert.ok(existsSync(restored.layout.manifest), stderr);
+    restored.poll();
+    // The backups are not encrypted, so they lack the private key.
+    await assert.rejects(restored.start(), /TLS is not weakened/);
+    await restored.manager.start({ settings: { ssl: 'off' } });
+    assert.equal(await valueOf(restored, STATE['committed rows']!), rows);
+    await restored.sql('insert into t default values');
   }
 
   const OPERATIONS: Record<string, () => Promise<unknown>> = {

@@ -52,12 +52,8 @@ describe('e2e: garbage collection', function () {
     return Promise.all(
       storage.map(async ({ host, port }) => {
         const options = { secret, volumeId: volume.id, role: 'tool', clientId: 'test' } as const;
-        const client = await StorageClient.connect({ host, port }, options);
-        try {
-          return await client.status();
-        } finally {
-          client.close();
-        }
+        using client = await StorageClient.connect({ host, port }, options);
+        return await client.status();
       }),
     );
   }

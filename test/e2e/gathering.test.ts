@@ -106,12 +106,8 @@ describe('WAL that gathers', function () {
       await mark('export');
       const dir = path.join(cluster.root, 'exported');
       await mustRun(['export', '-D', dir, '--cluster', cluster.layout.root]);
-      const plain = await startPlainPostgres({ copyOf: dir });
-      try {
-        assert.deepEqual(await plain.sql(marked('export')), [{ n: 1 }]);
-      } finally {
-        await plain.destroy();
-      }
+      await using plain = await startPlainPostgres({ copyOf: dir });
+      assert.deepEqual(await plain.sql(marked('export')), [{ n: 1 }]);
     });
 
     it('is ingested before it is archived, so that the backups know its settings files', async () => {

@@ -136,12 +136,8 @@ describe('the recipes for moving in and out', function () {
   }
 
   async function moveOut(heading: string): Promise<void> {
-    const plain = await startPlainPostgres();
-    try {
-      await move(cluster, plain, heading);
-    } finally {
-      await plain.destroy();
-    }
+    await using plain = await startPlainPostgres();
+    await move(cluster, plain, heading);
   }
 
   before(async () => {

@@ -121,7 +121,7 @@ describe('point-in-time computes', function () {
     const dir = await archive(parseLsn((await cluster.status()).volume.commitLsn!));
     // The last moment has the changes and the prepared transaction of the second.
     for (const one of THOROUGH ? found : [found[0]!, found[2]!]) {
-      const theirs = await startPlainPostgres({
+      await using theirs = await startPlainPostgres({
         copyOf: plain.dataDir,
         signalFile: 'recovery.signal',
         settings: {
@@ -132,16 +132,12 @@ describe('point-in-time computes', function () {
           recovery_target_action: 'promote',
         },
       });
-      try {
-        const [a, b] = [await connect(one), await theirs.client()];
-        const names = ['here', 'recovered'] as const;
-        for (const fingerprint of [exactFingerprint, logicalFingerprint])
-          assert.equal(difference(await fingerprint(a), await fingerprint(b), names), '', one.past.lsn!);
-        await assert.rejects(a.query('create table t ()'), /read-only transaction/);
-        await a.end();
-      } finally {
-        await theirs.destroy();
-      }
+      const [a, b] = [await connect(one), await theirs.client()];
+      const names = ['here', 'recovered'] as const;
+      for (const fingerprint of [exactFingerprint, logicalFingerprint])
+        assert.equal(difference(await fingerprint(a), await fingerprint(b), names), '', one.past.lsn!);
+      await assert.rejects(a.query('create table t ()'), /read-only transaction/);
+      await a.end();
     }
   });
 

@@ -117,31 +117,25 @@ describe('e2e: the scrub', function () {
    * not run.
    */
   async function rot(id: string, what: 'block' | 'clog' | 'size'): Promise<void> {
-    const store = await PageStore.open(path.join(directory(id), 'pages'));
-    try {
-      const at = store.appliedLsn;
-      const batch = store.parts.db.batch();
-      if (what === 'size') {
-        const fork = store.parts.forks.current(quiet, 0);
-        fork.grow(fork.nblocks + 1, at);
-        store.parts.forks.put(batch, fork);
-        batch.write(true);
-        return;
-      }
-      const [found] =
-        what === 'block' ? basePages(store, quiet, 0, 5, 1, at) : baseSlruPages(store, 'xact', 0, 1, at);
-      const key: VersionedKey =
-        what === 'block'
-          ? new PageVersionKey().setPage(quiet, 0, 5)
-          : new SlruVersionKey().setPage('xact', 0);
-      const page = Buffer.alloc(8192);
-      decodeImage(found!.image, page);
-      page[8000]! ^= 0x10;
-      batch.put(key.set(found!.version, Kind.coalesced), encodeImage(page));
+    await using store = await PageStore.open(path.join(directory(id), 'pages'));
+    const at = store.appliedLsn;
+    const batch = store.parts.db.batch();
+    if (what === 'size') {
+      const fork = store.parts.forks.current(quiet, 0);
+      fork.grow(fork.nblocks + 1, at);
+      store.parts.forks.put(batch, fork);
       batch.write(true);
-    } finally {
-      await store.close();
+      return;
     }
+    const [found] =
+      what === 'block' ? basePages(store, quiet, 0, 5, 1, at) : baseSlruPages(store, 'xact', 0, 1, at);
+    const key: VersionedKey =
+      what === 'block' ? new PageVersionKey().setPage(quiet, 0, 5) : new SlruVersionKey().setPage('xact', 0);
+    const page = Buffer.alloc(8192);
+    decodeImage(found!.image, page);
+    page[8000]! ^= 0x10;
+    batch.put(key.set(found!.version, Kind.coalesced), encodeImage(page));
+    batch.write(true);
   }
 
   function flip(file: string, at: number): void {

@@ -59,29 +59,25 @@ describe('e2e: for free space and unlogged indexes,', function () {
 
   // In CI: the case above, with all nodes.
   thorough('a storage node that is away since the start changes nothing', async () => {
-    const volume = await TestCluster.start();
-    try {
-      const room = async (): Promise<unknown> =>
-        (await volume.sql(`select pg_relation_size('room') as bytes`))[0]!['bytes'];
-      await volume.sql(`create table room (id int, pad text) with (autovacuum_enabled = off);
+    await using volume = await TestCluster.start();
+    const room = async (): Promise<unknown> =>
+      (await volume.sql(`select pg_relation_size('room') as bytes`))[0]!['bytes'];
+    await volume.sql(`create table room (id int, pad text) with (autovacuum_enabled = off);
         insert into room select g, repeat('x', 400) from generate_series(1, ${ROWS}) g;`);
-      await volume.sql('delete from room where id % 4 = 0');
-      await volume.sql('vacuum room');
-      await volume.stopPrimary();
-      await volume.killStorage('3');
-      await volume.startPrimary({});
-      await volume.sql('delete from room where id % 4 = 1');
-      await volume.sql('vacuum room');
-      const before = await room();
-      await volume.stopPrimary();
-      await volume.startPrimary({});
-      await volume.sql(
-        `insert into room select 2 * g, repeat('y', 400) from generate_series(1, ${ROWS / 2}) g`,
-      );
-      assert.equal(await room(), before);
-    } finally {
-      await volume.destroy();
-    }
+    await volume.sql('delete from room where id % 4 = 0');
+    await volume.sql('vacuum room');
+    await volume.stopPrimary();
+    await volume.killStorage('3');
+    await volume.startPrimary({});
+    await volume.sql('delete from room where id % 4 = 1');
+    await volume.sql('vacuum room');
+    const before = await room();
+    await volume.stopPrimary();
+    await volume.startPrimary({});
+    await volume.sql(
+      `insert into room select 2 * g, repeat('y', 400) from generate_series(1, ${ROWS / 2}) g`,
+    );
+    assert.equal(await room(), before);
   });
 
   it('a crash right after VACUUM loses next to nothing of the space it freed, as on a plain PostgreSQL', async () => {

@@ -211,14 +211,10 @@ describe('e2e: the computes of a spread cluster', function () {
     const exported = path.join(cluster.root, 'exported');
     await command('export', '-D', exported, '--cluster', cluster.layout.root);
     await cluster.startStorage('4');
-    const plain = await startPlainPostgres({ copyOf: exported });
-    try {
-      const ours = await exactFingerprint(await computes.client('primary'));
-      const theirs = await exactFingerprint(await plain.client());
-      assert.equal(difference(ours, theirs, ['in the cluster', 'exported']), '');
-    } finally {
-      await plain.destroy();
-    }
+    await using plain = await startPlainPostgres({ copyOf: exported });
+    const ours = await exactFingerprint(await computes.client('primary'));
+    const theirs = await exactFingerprint(await plain.client());
+    assert.equal(difference(ours, theirs, ['in the cluster', 'exported']), '');
   });
 
   it('follow a vote that passes to a page node', async () => {

@@ -112,22 +112,18 @@ describe('e2e: among unsupported operations,', function () {
 
   it('nothing beyond that record is served', async () => {
     const { storage, volume } = await cluster.status();
-    const client = await StorageClient.connect(cluster.storageNodes[0]!, {
+    using client = await StorageClient.connect(cluster.storageNodes[0]!, {
       secret: loadSecret(cluster.layout.secret),
       volumeId: volume.id,
       role: 'tool',
       clientId: 'refusals',
     });
-    try {
-      const page = { spcOid: 1663, dbOid: 5, relNumber: 2619, fork: 0, blkno: 0, count: 1 };
-      assert.equal((await client.getPages({ ...page, lsn: parseLsn(storage[0]!.applied!) })).length, 8192);
-      await assert.rejects(
-        client.getPages({ ...page, lsn: parseLsn(storage[0]!.commit!) }),
-        /INGEST_STOPPED|cannot replay the WAL beyond/,
-      );
-    } finally {
-      client.close();
-    }
+    const page = { spcOid: 1663, dbOid: 5, relNumber: 2619, fork: 0, blkno: 0, count: 1 };
+    assert.equal((await client.getPages({ ...page, lsn: parseLsn(storage[0]!.applied!) })).length, 8192);
+    await assert.rejects(
+      client.getPages({ ...page, lsn: parseLsn(storage[0]!.commit!) }),
+      /INGEST_STOPPED|cannot replay the WAL beyond/,
+    );
   });
 
   it('a stop waits until a standby outside of the cluster has all, and for no longer', async () => {

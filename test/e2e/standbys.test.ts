@@ -133,23 +133,19 @@ describe('an ordinary standby', function () {
   });
 
   it('is refused by a replica, and gets images from it after a switchover', async () => {
-    const computes = new Computes(cluster);
-    try {
-      const port = await computes.add('r1');
-      const refused = /a replica cannot serve physical replication.*\nHINT: +Connect to the primary/;
-      await fs.mkdir(directory('wal'));
-      await assert.rejects(program('pg_receivewal', port, '-D', directory('wal'), '-n'), refused);
-      await cluster.sql('checkpoint');
-      await assert.rejects(
-        program('pg_basebackup', port, '-D', directory('no'), '-X', 'none', '-c', 'fast'),
-        /replica cannot serve|full_page_writes=off/,
-      );
-      const { root } = cluster.layout;
-      await promote({ root, name: 'r1', force: false, timeoutMs: PATIENCE_MS, progress: () => undefined });
-      const promoted = await computes.client('r1');
-      assert.equal(await logsImage({ sql: async (text) => (await promoted.query(text)).rows }), true);
-    } finally {
-      await computes.close();
-    }
+    await using computes = new Computes(cluster);
+    const port = await computes.add('r1');
+    const refused = /a replica cannot serve physical replication.*\nHINT: +Connect to the primary/;
+    await fs.mkdir(directory('wal'));
+    await assert.rejects(program('pg_receivewal', port, '-D', directory('wal'), '-n'), refused);
+    await cluster.sql('checkpoint');
+    await assert.rejects(
+      program('pg_basebackup', port, '-D', directory('no'), '-X', 'none', '-c', 'fast'),
+      /replica cannot serve|full_page_writes=off/,
+    );
+    const { root } = cluster.layout;
+    await promote({ root, name: 'r1', force: false, timeoutMs: PATIENCE_MS, progress: () => undefined });
+    const promoted = await computes.client('r1');
+    assert.equal(await logsImage({ sql: async (text) => (await promoted.query(text)).rows }), true);
   });
 });

@@ -125,17 +125,13 @@ describe(`e2e: a cluster of PostgreSQL ${OLD}`, function () {
       const { backup, volume } = await cluster.status();
       return backup?.base && backup.problem === null && volume;
     });
-    const restored = await TestCluster.place();
-    try {
-      const place = ['-D', restored.layout.root, '-p', String((restored.port = await freePort()))];
-      await rig.aurora('restore', `file://${backups}/${id}`, '--storage-nodes=1', ...place);
-      restored.poll();
-      await restored.start();
-      assert.equal(await majorOn(restored), NEW);
-      await assertWhole(restored, now);
-    } finally {
-      await restored.destroy();
-    }
+    await using restored = await TestCluster.place();
+    const place = ['-D', restored.layout.root, '-p', String((restored.port = await freePort()))];
+    await rig.aurora('restore', `file://${backups}/${id}`, '--storage-nodes=1', ...place);
+    restored.poll();
+    await restored.start();
+    assert.equal(await majorOn(restored), NEW);
+    await assertWhole(restored, now);
   });
 
   it('returns to the state before, and says where the later writes are', async () => {

@@ -219,19 +219,15 @@ async function inside(installed: string, root: string): Promise<void> {
   const directory = path.join(root, 'cluster');
   await using cluster = await createCluster({ storageNodes: 1, directory, port: 5432, password: PASSWORD });
   const args = [PROGRAM, 'gateway', '-D', directory, '--branches', '--sql-port', SQL_ADDRESS.split(':')[1]!];
-  const gateway = spawn(process.execPath, args, {
+  using gateway = spawn(process.execPath, args, {
     env: { ...process.env, ...servedEnvironment({ defaultName: 'main', isPlainAllowed: false }) },
     stdio: ['ignore', 'pipe', 'inherit'],
   });
-  try {
-    await once(gateway.stdout, 'data');
-    const made = await run(process.execPath, [PROGRAM, 'branch', 'create', 'dev', '-D', directory, '--json']);
-    const { url } = JSON.parse(made.stdout) as { url: string };
-    await migrateAndVisit(project, url.replace('@', `:${PASSWORD}@`), cluster.url());
-    await runJest(project, directory);
-  } finally {
-    gateway.kill();
-  }
+  await once(gateway.stdout, 'data');
+  const made = await run(process.execPath, [PROGRAM, 'branch', 'create', 'dev', '-D', directory, '--json']);
+  const { url } = JSON.parse(made.stdout) as { url: string };
+  await migrateAndVisit(project, url.replace('@', `:${PASSWORD}@`), cluster.url());
+  await runJest(project, directory);
 }
 
 async function outside(given: string | undefined): Promise<void> {

@@ -48,20 +48,16 @@ async function create(options: PlainCluster): Promise<void> {
 }
 
 async function createSmall(options: PlainCluster): Promise<void> {
-  const plain = await startPlainPostgres();
-  try {
-    for (const statement of DROP_TEMPLATES) await plain.sql(statement);
-    await plain.stop();
-    // Each start forks all I/O workers, and a few pages need few.
-    const settings = `\n${await templateFor(TEST_MAJOR, 'postgresql.conf')}`.replace(
-      /^io_workers.*/m,
-      '$&\nio_workers = 3',
-    );
-    await fs.appendFile(path.join(plain.dataDir, 'postgresql.conf'), settings);
-    await adoptCluster({ ...options, pgdata: plain.dataDir, computeName: 'primary' });
-  } finally {
-    await plain.destroy();
-  }
+  await using plain = await startPlainPostgres();
+  for (const statement of DROP_TEMPLATES) await plain.sql(statement);
+  await plain.stop();
+  // Each start forks all I/O workers, and a few pages need few.
+  const settings = `\n${await templateFor(TEST_MAJOR, 'postgresql.conf')}`.replace(
+    /^io_workers.*/m,
+    '$&\nio_workers = 3',
+  );
+  await fs.appendFile(path.join(plain.dataDir, 'postgresql.conf'), settings);
+  await adoptCluster({ ...options, pgdata: plain.dataDir, computeName: 'primary' });
 }
 
 async function fill(own: string, options: PlainCluster): Promise<void> {
@@ -79,21 +75,17 @@ async function copy(from: string, { root, port }: PlainCluster): Promise<void> {
   await run('cp', ['-a', path.join(from, 'storage'), root]);
   const secrets = [newSecret(), loadFileSecret(clusterLayout(from).secret).toString()];
   await fs.writeFile(layout.secret, `${secrets.join('\n')}\n`, { mode: 0o600 });
-  const original = Manifest.open(clusterLayout(from));
-  try {
-    const { volume } = original;
-    const nodes: StorageNodeInfo[] = [];
-    for (const { id, host } of original.storageNodes) {
-      const taken = [port, ...nodes.map((node) => node.port)];
-      nodes.push({ id, host, port: await freePort(host, taken), dir: storageDir(layout, id) });
-    }
-    const directories = await makeComputeDirectories(layout, await testPostgres());
-    const dir = path.join(directories.computes, 'primary');
-    await fs.mkdir(dir, { mode: 0o711 });
-    const createdAt = new Date().toISOString();
-    const compute = { name: 'primary', role: 'primary', port, dir } as const;
-    Manifest.create(layout, { ...volume, socketDir: directories.sockets, createdAt }, nodes, compute);
-  } finally {
-    original.close();
+  using original = Manifest.open(clusterLayout(from));
+  const { volume } = original;
+  const nodes: StorageNodeInfo[] = [];
+  for (const { id, host } of original.storageNodes) {
+    const taken = [port, ...nodes.map((node) => node.port)];
+    nodes.push({ id, host, port: await freePort(host, taken), dir: storageDir(layout, id) });
   }
+  const directories = await makeComputeDirectories(layout, await testPostgres());
+  const dir = path.join(directories.computes, 'primary');
+  await fs.mkdir(dir, { mode: 0o711 });
+  const createdAt = new Date().toISOString();
+  const compute = { name: 'primary', role: 'primary', port, dir } as const;
+  Manifest.create(layout, { ...volume, socketDir: directories.sockets, createdAt }, nodes, compute);
 }

@@ -214,12 +214,8 @@ export class TestCluster extends ClusterDriver {
     const volumeId = this.withManifest((manifest) => manifest.volume.volumeId);
     const secret = loadSecret(this.layout.secret);
     const options = { secret, volumeId, role, clientId: 'test', connectTimeoutMs: 30_000 } as const;
-    const client = await StorageClient.connect(node, options);
-    try {
-      return await use(client);
-    } finally {
-      client.close();
-    }
+    using client = await StorageClient.connect(node, options);
+    return await use(client);
   }
 
   /**
@@ -267,6 +263,10 @@ export class TestCluster extends ClusterDriver {
     await this.close();
     // A killed daemon's children may still write for a moment.
     await fs.rm(this.root, { recursive: true, force: true, maxRetries: 5 });
+  }
+
+  [Symbol.asyncDispose](): Promise<void> {
+    return this.destroy();
   }
 }
 

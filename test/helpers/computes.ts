@@ -48,12 +48,8 @@ export class Computes {
   }
 
   port(name: string): number {
-    const manifest = Manifest.open(this.cluster.layout);
-    try {
-      return manifest.computes.find((compute) => compute.name === name)!.port;
-    } finally {
-      manifest.close();
-    }
+    using manifest = Manifest.open(this.cluster.layout);
+    return manifest.computes.find((compute) => compute.name === name)!.port;
   }
 
   /** A connected client; ended by close(). The loss of its server is ignored while it is idle. */
@@ -102,6 +98,10 @@ export class Computes {
     const clients = [...this.clients];
     this.clients.clear();
     await Promise.allSettled(clients.map((client) => client.end()));
+  }
+
+  [Symbol.asyncDispose](): Promise<void> {
+    return this.close();
   }
 }
 

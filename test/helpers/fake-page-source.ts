@@ -34,16 +34,12 @@ export class FakePageSource implements PageSource {
     if (this.delayMs > 0) await sleep(this.delayMs, undefined, { ref: false });
     this.delayed--;
     if (this.failure) throw this.failure;
-    const handle = await fs.open(path.join(this.originalDir, relPath));
-    try {
-      const pages = Buffer.alloc(count * BLCKSZ);
-      const { bytesRead } = await handle.read(pages, 0, pages.length, firstBlock * BLCKSZ);
-      if (bytesRead !== pages.length)
-        throw new DbError('PAGE_NO_RELATION', `${relPath} has no blocks ${firstBlock}+${count}`);
-      return pages;
-    } finally {
-      await handle.close();
-    }
+    await using handle = await fs.open(path.join(this.originalDir, relPath));
+    const pages = Buffer.alloc(count * BLCKSZ);
+    const { bytesRead } = await handle.read(pages, 0, pages.length, firstBlock * BLCKSZ);
+    if (bytesRead !== pages.length)
+      throw new DbError('PAGE_NO_RELATION', `${relPath} has no blocks ${firstBlock}+${count}`);
+    return pages;
   }
 
   putFile(name: string, content: Buffer): Promise<void> {

@@ -15,7 +15,7 @@ import { TEST_MAJOR, testPostgres } from './major.js';
 
 const run = promisify(execFile);
 
-export interface PlainPostgres {
+export interface PlainPostgres extends AsyncDisposable {
   readonly install: PgInstall;
   readonly dataDir: string;
   readonly socketDir: string;
@@ -136,6 +136,9 @@ export async function startPlainPostgres(options: PlainOptions = {}): Promise<Pl
     async destroy() {
       await stop('immediate');
       await fs.rm(root, { recursive: true, force: true });
+    },
+    [Symbol.asyncDispose]() {
+      return this.destroy();
     },
   };
 }

@@ -136,46 +136,42 @@ export async function recordCorpus(
   dir: string,
   extra: readonly Partial<RecordToWrite>[] = [],
 ): Promise<void> {
-  const server = await startPlainPostgres({ settings: SETTINGS, initdbArgs: ['--wal-segsize=1'] });
-  try {
-    await server.sql('CHECKPOINT');
-    const control = parseControlFile(await fs.readFile(path.join(server.dataDir, 'global', 'pg_control')));
-    const startLsn = control.checkpoint.redo;
-    await run(server, HEAP);
-    await run(server, INDEXES);
-    await multixact(server);
-    await run(server, IMAGES);
-    const [row] = await server.sql('SELECT pg_current_wal_insert_lsn()::text AS at');
-    await server.stop();
-    const log = await readLog(server.dataDir, startLsn, parseLsn(row!['at'] as string));
-    const identity = {
-      segmentSize: control.segmentSize,
-      systemId: BigInt(control.systemIdentifier),
-      timeline: 1,
-    };
-    const pieces = [log.bytes];
-    let { endLsn, prevLsn } = log;
-    for (const content of extra) {
-      const raw = encodeRecord({
-        rmid: 21,
-        info: 0,
-        xid: 7,
-        mainData: Buffer.alloc(0),
-        ...content,
-        prevLsn,
-      });
-      const placed = placeRecord(raw, endLsn, identity);
-      pieces.push(placed.bytes);
-      prevLsn = placed.startLsn;
-      endLsn = placed.endLsn;
-    }
-    await fs.mkdir(dir, { recursive: true });
-    await fs.writeFile(path.join(dir, 'log'), Buffer.concat(pieces));
-    const stored: Stored = { startLsn, control: control.image.toString('base64') };
-    await fs.writeFile(path.join(dir, 'corpus.json'), JSON.stringify(stored));
-  } finally {
-    await server.destroy();
+  await using server = await startPlainPostgres({ settings: SETTINGS, initdbArgs: ['--wal-segsize=1'] });
+  await server.sql('CHECKPOINT');
+  const control = parseControlFile(await fs.readFile(path.join(server.dataDir, 'global', 'pg_control')));
+  const startLsn = control.checkpoint.redo;
+  await run(server, HEAP);
+  await run(server, INDEXES);
+  await multixact(server);
+  await run(server, IMAGES);
+  const [row] = await server.sql('SELECT pg_current_wal_insert_lsn()::text AS at');
+  await server.stop();
+  const log = await readLog(server.dataDir, startLsn, parseLsn(row!['at'] as string));
+  const identity = {
+    segmentSize: control.segmentSize,
+    systemId: BigInt(control.systemIdentifier),
+    timeline: 1,
+  };
+  const pieces = [log.bytes];
+  let { endLsn, prevLsn } = log;
+  for (const content of extra) {
+    const raw = encodeRecord({
+      rmid: 21,
+      info: 0,
+      xid: 7,
+      mainData: Buffer.alloc(0),
+      ...content,
+      prevLsn,
+    });
+    const placed = placeRecord(raw, endLsn, identity);
+    pieces.push(placed.bytes);
+    prevLsn = placed.startLsn;
+    endLsn = placed.endLsn;
   }
+  await fs.mkdir(dir, { recursive: true });
+  await fs.writeFile(path.join(dir, 'log'), Buffer.concat(pieces));
+  const stored: Stored = { startLsn, control: control.image.toString('base64') };
+  await fs.writeFile(path.join(dir, 'corpus.json'), JSON.stringify(stored));
 }
 
 /** Whole records from `begin` on, up to the first that ends beyond `end`. */

@@ -21,35 +21,31 @@ describe('inspect page, on hash, gin, gist, spgist and brin pages,', function ()
   const pages = new Map<string, DecodedPage[]>();
 
   before(async () => {
-    const server = await startPlainPostgres();
-    try {
-      await server.sql('CREATE TABLE t (id int, tags int[], at point, word text)');
-      for (const [kind, definition] of Object.entries(INDEXES))
-        await server.sql(`CREATE INDEX t_${kind} ON t ${definition}`);
-      await server.sql(`INSERT INTO t SELECT g, ARRAY[g % 7, g % 100 + 10], point(g % 50, g / 50), 'w' || md5(g::text)
+    await using server = await startPlainPostgres();
+    await server.sql('CREATE TABLE t (id int, tags int[], at point, word text)');
+    for (const [kind, definition] of Object.entries(INDEXES))
+      await server.sql(`CREATE INDEX t_${kind} ON t ${definition}`);
+    await server.sql(`INSERT INTO t SELECT g, ARRAY[g % 7, g % 100 + 10], point(g % 50, g / 50), 'w' || md5(g::text)
         FROM generate_series(1, ${ROWS}) g; SELECT brin_summarize_new_values('t_brin')`);
-      const files = new Map<string, string>();
-      for (const kind of Object.keys(INDEXES)) {
-        const [row] = await server.sql(`SELECT pg_relation_filepath('t_${kind}') AS file`);
-        files.set(kind, row!['file'] as string);
-      }
-      await server.stop();
-      for (const [kind, file] of files) {
-        const bytes = await fs.readFile(path.join(server.dataDir, file));
-        const decoded: DecodedPage[] = [];
-        for (let at = 0; at < bytes.length; at += BLCKSZ)
-          decoded.push(
-            decodePage(bytes.subarray(at, at + BLCKSZ), {
-              fork: 0,
-              blkno: at / BLCKSZ,
-              kind: null,
-              attributes: null,
-            }),
-          );
-        pages.set(kind, decoded);
-      }
-    } finally {
-      await server.destroy();
+    const files = new Map<string, string>();
+    for (const kind of Object.keys(INDEXES)) {
+      const [row] = await server.sql(`SELECT pg_relation_filepath('t_${kind}') AS file`);
+      files.set(kind, row!['file'] as string);
+    }
+    await server.stop();
+    for (const [kind, file] of files) {
+      const bytes = await fs.readFile(path.join(server.dataDir, file));
+      const decoded: DecodedPage[] = [];
+      for (let at = 0; at < bytes.length; at += BLCKSZ)
+        decoded.push(
+          decodePage(bytes.subarray(at, at + BLCKSZ), {
+            fork: 0,
+            blkno: at / BLCKSZ,
+            kind: null,
+            attributes: null,
+          }),
+        );
+      pages.set(kind, decoded);
     }
   });
 

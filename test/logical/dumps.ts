@@ -59,15 +59,10 @@ export async function dumpOfSource(server: PlainPostgres, { isRestored = false }
   const roles = await server.sql(
     `select format('create role %I', rolname) as text from pg_roles where oid >= 16384`,
   );
-  const plain = await startPlainPostgres();
-  try {
-    for (const { text } of [...roles, { text: `create database ${DATABASE}` }])
-      await plain.sql(text as string);
-    await run('psql', addressOf(plain), ['-Xq', '-v', 'ON_ERROR_STOP=1', DATABASE], script);
-    return await sortedDump(addressOf(plain));
-  } finally {
-    await plain.destroy();
-  }
+  await using plain = await startPlainPostgres();
+  for (const { text } of [...roles, { text: `create database ${DATABASE}` }]) await plain.sql(text as string);
+  await run('psql', addressOf(plain), ['-Xq', '-v', 'ON_ERROR_STOP=1', DATABASE], script);
+  return await sortedDump(addressOf(plain));
 }
 
 export function assertSameDump(found: readonly string[], expected: readonly string[]): void {

@@ -96,39 +96,32 @@ describe('connecting', function () {
   this.timeout(30_000);
 
   it('sets a password that the server then accepts, and fails without it as the original does', async () => {
-    const server = await startPlainPostgres();
-    try {
-      const env = baseEnv(server);
-      await server.sql('create role other login');
-      const changed = await runOurs(
-        { args: ['-X', '-c', '\\password other'], stdin: 'pässword\npässword\n' },
-        env,
-      );
-      assert.equal(changed.status, 0);
-      const mismatch = await runOurs({ args: ['-X', '-c', '\\password other'], stdin: 'new\nold\n' }, env);
-      assert.match(mismatch.stderr, /Passwords didn't match\./);
+    await using server = await startPlainPostgres();
+    const env = baseEnv(server);
+    await server.sql('create role other login');
+    const changed = await runOurs(
+      { args: ['-X', '-c', '\\password other'], stdin: 'pässword\npässword\n' },
+      env,
+    );
+    assert.equal(changed.status, 0);
+    const mismatch = await runOurs({ args: ['-X', '-c', '\\password other'], stdin: 'new\nold\n' }, env);
+    assert.match(mismatch.stderr, /Passwords didn't match\./);
 
-      const hba = path.join(server.dataDir, 'pg_hba.conf');
-      fs.writeFileSync(hba, `local all other scram-sha-256\n${fs.readFileSync(hba, 'utf8')}`);
-      await server.sql('select pg_reload_conf()');
-      const other = { ...env, PGUSER: 'other' };
-      const query = ['-X', '-w', '-Atc', 'select current_user'];
-      for (const password of ['pässword', 'wrong', undefined]) {
-        const given: Record<string, string> = password === undefined ? {} : { PGPASSWORD: password };
-        const invocation = { args: query, env: given };
-        const real = await runReal(invocation, other);
-        const ours = await runOurs(invocation, other);
-        assert.equal(real.status, password === 'pässword' ? 0 : 2);
-        assert.deepEqual(ours, { ...real, stderr: real.stderr.replace(/^psql:/, 'aurora psql:') });
-      }
-      const asked = await runOurs(
-        { args: ['-X', '-Atc', 'select current_user'], stdin: 'pässword\n' },
-        other,
-      );
-      assert.deepEqual(asked, { stdout: 'other\n', stderr: 'Password for user other: ', status: 0 });
-    } finally {
-      await server.destroy();
+    const hba = path.join(server.dataDir, 'pg_hba.conf');
+    fs.writeFileSync(hba, `local all other scram-sha-256\n${fs.readFileSync(hba, 'utf8')}`);
+    await server.sql('select pg_reload_conf()');
+    const other = { ...env, PGUSER: 'other' };
+    const query = ['-X', '-w', '-Atc', 'select current_user'];
+    for (const password of ['pässword', 'wrong', undefined]) {
+      const given: Record<string, string> = password === undefined ? {} : { PGPASSWORD: password };
+      const invocation = { args: query, env: given };
+      const real = await runReal(invocation, other);
+      const ours = await runOurs(invocation, other);
+      assert.equal(real.status, password === 'pässword' ? 0 : 2);
+      assert.deepEqual(ours, { ...real, stderr: real.stderr.replace(/^psql:/, 'aurora psql:') });
     }
+    const asked = await runOurs({ args: ['-X', '-Atc', 'select current_user'], stdin: 'pässword\n' }, other);
+    assert.deepEqual(asked, { stdout: 'other\n', stderr: 'Password for user other: ', status: 0 });
   });
 });
 
@@ -136,35 +129,29 @@ describe('connecting without saying where', function () {
   this.timeout(30_000);
 
   it('says which server this is, and how to name another, before it asks for a password', async () => {
-    const server = await startPlainPostgres();
-    try {
-      const hba = path.join(server.dataDir, 'pg_hba.conf');
-      fs.writeFileSync(hba, 'local all nobody scram-sha-256\nlocal all all trust\n');
-      await server.sql('select pg_reload_conf()');
-      const named = resolveConnection({ user: 'nobody', host: server.socketDir }, {}, null);
-      assert.equal(named.isGuess, false);
-      assert.equal(resolveConnection({}, {}, CLUSTER).isGuess, false);
-      assert.equal(resolveConnection({ user: 'nobody' }, {}, null).isGuess, true);
-      const said: string[] = [];
-      const askPassword = (user: string): Promise<string> => {
-        said.push(`asked ${user}`);
-        return Promise.resolve('x');
-      };
-      const options = { askPassword, warn: (text: string) => void said.push(text) };
-      await assert.rejects(connect({ ...named, isGuess: true }, options), (err: DbError) =>
-        /^No server was named\. Set AURORA_HOME .* or name a server with -h or PGHOST\.$/.test(
-          err.hint ?? '',
-        ),
-      );
-      assert.equal(said.length, 2);
-      assert.match(said[0]!, /^No server was named, so this is .*, port 5432\. Set AURORA_HOME/);
-      assert.equal(said[1], 'asked nobody');
-      said.length = 0;
-      await assert.rejects(connect(named, options), (err: DbError) => err.hint === undefined);
-      assert.deepEqual(said, ['asked nobody']);
-    } finally {
-      await server.destroy();
-    }
+    await using server = await startPlainPostgres();
+    const hba = path.join(server.dataDir, 'pg_hba.conf');
+    fs.writeFileSync(hba, 'local all nobody scram-sha-256\nlocal all all trust\n');
+    await server.sql('select pg_reload_conf()');
+    const named = resolveConnection({ user: 'nobody', host: server.socketDir }, {}, null);
+    assert.equal(named.isGuess, false);
+    assert.equal(resolveConnection({}, {}, CLUSTER).isGuess, false);
+    assert.equal(resolveConnection({ user: 'nobody' }, {}, null).isGuess, true);
+    const said: string[] = [];
+    const askPassword = (user: string): Promise<string> => {
+      said.push(`asked ${user}`);
+      return Promise.resolve('x');
+    };
+    const options = { askPassword, warn: (text: string) => void said.push(text) };
+    await assert.rejects(connect({ ...named, isGuess: true }, options), (err: DbError) =>
+      /^No server was named\. Set AURORA_HOME .* or name a server with -h or PGHOST\.$/.test(err.hint ?? ''),
+    );
+    assert.equal(said.length, 2);
+    assert.match(said[0]!, /^No server was named, so this is .*, port 5432\. Set AURORA_HOME/);
+    assert.equal(said[1], 'asked nobody');
+    said.length = 0;
+    await assert.rejects(connect(named, options), (err: DbError) => err.hint === undefined);
+    assert.deepEqual(said, ['asked nobody']);
   });
 });
 

@@ -375,48 +375,40 @@ describe('psql at a terminal', function () {
   });
 
   it('reconnects once when the server closes the connection, and continues without when it cannot', async () => {
-    const own = await startPlainPostgres();
-    try {
-      const term = new Terminal(['-q', '-At'], { ...env, PGHOST: own.socketDir });
-      await term.until('postgres=# ');
-      term.type('select pg_terminate_backend(pg_backend_pid());\r');
-      await term.until('Attempting reset: Succeeded.\npostgres=# ');
-      await own.stop('immediate');
-      term.type('select 1;\r');
-      await term.until('Attempting reset: Failed.\n!?> ');
-      term.type('select 1;\r');
-      await term.until('You are currently not connected to a database.\n!?> ');
-      term.type('\\c nowhere\r');
-      await term.until('No such file or directory');
-      term.type('\\q\r');
-      assert.equal(await term.done, 0);
-    } finally {
-      await own.destroy();
-    }
+    await using own = await startPlainPostgres();
+    const term = new Terminal(['-q', '-At'], { ...env, PGHOST: own.socketDir });
+    await term.until('postgres=# ');
+    term.type('select pg_terminate_backend(pg_backend_pid());\r');
+    await term.until('Attempting reset: Succeeded.\npostgres=# ');
+    await own.stop('immediate');
+    term.type('select 1;\r');
+    await term.until('Attempting reset: Failed.\n!?> ');
+    term.type('select 1;\r');
+    await term.until('You are currently not connected to a database.\n!?> ');
+    term.type('\\c nowhere\r');
+    await term.until('No such file or directory');
+    term.type('\\q\r');
+    assert.equal(await term.done, 0);
   });
 
   it('continues with the primary of its cluster, wherever that is by now', async () => {
-    const former = await startPlainPostgres();
-    try {
-      const { PGHOST, PGPORT, PGUSER, ...unnamed } = env;
-      const cluster = {
-        fallback: { host: former.socketDir, port: former.port, user: PGUSER! },
-        state: () => Promise.reject(new Error('not asked for')),
-      };
-      const term = new Terminal(['-q', '-At'], unnamed, cluster);
-      await term.until('postgres@primary=# ');
-      await former.stop('immediate');
-      term.type('select 1;\r');
-      await term.until('Attempting reset: Failed.\n!?> '); // no other compute has taken over yet
-      cluster.fallback = { host: PGHOST!, port: Number(PGPORT), user: PGUSER! };
-      term.type('\\c\r');
-      await term.until('postgres@primary=# ');
-      term.type('select 40 + 2;\r');
-      await term.until('42\n');
-      term.type('\\q\r');
-      assert.equal(await term.done, 0);
-    } finally {
-      await former.destroy();
-    }
+    await using former = await startPlainPostgres();
+    const { PGHOST, PGPORT, PGUSER, ...unnamed } = env;
+    const cluster = {
+      fallback: { host: former.socketDir, port: former.port, user: PGUSER! },
+      state: () => Promise.reject(new Error('not asked for')),
+    };
+    const term = new Terminal(['-q', '-At'], unnamed, cluster);
+    await term.until('postgres@primary=# ');
+    await former.stop('immediate');
+    term.type('select 1;\r');
+    await term.until('Attempting reset: Failed.\n!?> '); // no other compute has taken over yet
+    cluster.fallback = { host: PGHOST!, port: Number(PGPORT), user: PGUSER! };
+    term.type('\\c\r');
+    await term.until('postgres@primary=# ');
+    term.type('select 40 + 2;\r');
+    await term.until('42\n');
+    term.type('\\q\r');
+    assert.equal(await term.done, 0);
   });
 });

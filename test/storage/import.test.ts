@@ -186,17 +186,13 @@ describe('the import of a data directory', function () {
       assert.equal(state.lastRecordLsn, control.checkpointLsn);
       assert.deepEqual(state.multixactOffsets, { lastInitialized: 0, preInitialized: -1 });
       assert.equal(pages.appliedLsn, result.lsn);
-      const log = await LogStore.open(path.join(dir, LOG_DIRECTORY), OWNER);
-      try {
-        assert.equal(log.endLsn, result.lsn);
-        assert.equal(log.startLsn, control.checkpointLsn - (control.checkpointLsn % control.segmentSize));
-        const segment = await fs.readFile(
-          path.join(server.dataDir, 'pg_wal', walFileName(2, log.startLsn, control.segmentSize)),
-        );
-        assert.ok(log.read(log.startLsn, log.endLsn).equals(segment.subarray(0, log.endLsn - log.startLsn)));
-      } finally {
-        await log.close();
-      }
+      await using log = await LogStore.open(path.join(dir, LOG_DIRECTORY), OWNER);
+      assert.equal(log.endLsn, result.lsn);
+      assert.equal(log.startLsn, control.checkpointLsn - (control.checkpointLsn % control.segmentSize));
+      const segment = await fs.readFile(
+        path.join(server.dataDir, 'pg_wal', walFileName(2, log.startLsn, control.segmentSize)),
+      );
+      assert.ok(log.read(log.startLsn, log.endLsn).equals(segment.subarray(0, log.endLsn - log.startLsn)));
     });
 
     const at = (name: string): string => temp.path('compute', name);

@@ -32,17 +32,13 @@ describe("the control state from a node's WAL", () => {
       const commit = { rmid: Rmgr.Transaction, info: COMMIT_WITH_INFO, xid: 2000, mainData };
       const { bytes, endLsn } = appendRecord(structuredClone(control), at, commit);
       const dir = path.join(directory.root, `log${postgresMajor}`);
-      const log = await LogStore.create(dir, { volumeId: 'v', nodeId: 'n' }, at, [
+      await using log = await LogStore.create(dir, { volumeId: 'v', nodeId: 'n' }, at, [
         { epoch: 0, startLsn: at },
       ]);
-      try {
-        log.append(at, bytes);
-        await log.sync();
-        const state = await new CommittedLogReader(log, pages).controlState(endLsn);
-        assert.equal(state.checkpoint.nextXid, 2001);
-      } finally {
-        await log.close();
-      }
+      log.append(at, bytes);
+      await log.sync();
+      const state = await new CommittedLogReader(log, pages).controlState(endLsn);
+      assert.equal(state.checkpoint.nextXid, 2001);
     });
 
   it('is read in the earlier version before an upgrade', async () => {
@@ -57,27 +53,24 @@ describe("the control state from a node's WAL", () => {
       controlSnapshot: (asOf: Lsn) => (asOf < upgraded.lsn ? { lsn: at, state } : upgraded),
     } as PageStore;
     const dir = path.join(directory.root, 'upgraded');
-    const log = await LogStore.create(dir, { volumeId: 'v', nodeId: 'n' }, at, [{ epoch: 0, startLsn: at }]);
-    try {
-      log.append(at, bytes);
-      await log.sync();
-      assert.equal((await new CommittedLogReader(log, pages).controlState(endLsn)).lastRecordEnd, endLsn);
-    } finally {
-      await log.close();
-    }
+    await using log = await LogStore.create(dir, { volumeId: 'v', nodeId: 'n' }, at, [
+      { epoch: 0, startLsn: at },
+    ]);
+    log.append(at, bytes);
+    await log.sync();
+    assert.equal((await new CommittedLogReader(log, pages).controlState(endLsn)).lastRecordEnd, endLsn);
   });
 
   it('is refused by a node whose pages are set aside, so that the reader asks another', async () => {
     const at = lsn(START + 256);
     const pages = await directory.store('empty');
-    const log = await LogStore.create(path.join(directory.root, 'log'), { volumeId: 'v', nodeId: 'n' }, at, [
-      { epoch: 0, startLsn: at },
-    ]);
-    try {
-      const state = new CommittedLogReader(log, pages).controlState(at);
-      await assert.rejects(state, { code: 'NODE_NO_PAGES', reaction: 'retry' });
-    } finally {
-      await log.close();
-    }
+    await using log = await LogStore.create(
+      path.join(directory.root, 'log'),
+      { volumeId: 'v', nodeId: 'n' },
+      at,
+      [{ epoch: 0, startLsn: at }],
+    );
+    const state = new CommittedLogReader(log, pages).controlState(at);
+    await assert.rejects(state, { code: 'NODE_NO_PAGES', reaction: 'retry' });
   });
 });

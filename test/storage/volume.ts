@@ -257,14 +257,10 @@ export class TestVolume {
 
 /** Leaves in `directory` the data directory from which all volumes begin. */
 async function makeBase(directory: string): Promise<void> {
-  const pg = await startPlainPostgres({ settings: SETTINGS });
-  try {
-    for (const statement of DROP_TEMPLATES) await pg.sql(statement);
-    await pg.stop();
-    await run('cp', ['-a', pg.dataDir, path.join(directory, 'data')]);
-  } finally {
-    await pg.destroy();
-  }
+  await using pg = await startPlainPostgres({ settings: SETTINGS });
+  for (const statement of DROP_TEMPLATES) await pg.sql(statement);
+  await pg.stop();
+  await run('cp', ['-a', pg.dataDir, path.join(directory, 'data')]);
 }
 
 /** Starts the node's entry point: as users' computers do, or straight from the sources. */

@@ -52,12 +52,8 @@ export class Coverage {
   }
 
   private async withoutPages(scenario: Scenario): Promise<void> {
-    const server = await startPlainPostgres({ settings: { ...scenario.settings } });
-    try {
-      await this.steps(server, scenario);
-    } finally {
-      await server.destroy();
-    }
+    await using server = await startPlainPostgres({ settings: { ...scenario.settings } });
+    await this.steps(server, scenario);
   }
 
   private async steps(server: PlainPostgres, scenario: Scenario): Promise<void> {

@@ -15,13 +15,9 @@ const DOCUMENT = new URL('../../docs/reference/WAL-COVERAGE.md', import.meta.url
 const SHOWN = 40;
 
 async function serverVersion(): Promise<string> {
-  const server = await startPlainPostgres();
-  try {
-    const [row] = await server.sql("SELECT 'PostgreSQL ' || current_setting('server_version') AS version");
-    return String(row!['version']);
-  } finally {
-    await server.destroy();
-  }
+  await using server = await startPlainPostgres();
+  const [row] = await server.sql("SELECT 'PostgreSQL ' || current_setting('server_version') AS version");
+  return String(row!['version']);
 }
 
 const begun = Date.now();

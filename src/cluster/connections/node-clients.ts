@@ -49,12 +49,8 @@ export async function withNodes<T>(
   who: string | NodeClientsOptions,
   work: (nodes: NodeClients) => Promise<T>,
 ): Promise<T> {
-  const nodes = new NodeClients(root, typeof who === 'string' ? { clientId: who } : who);
-  try {
-    return await work(nodes);
-  } finally {
-    nodes.close();
-  }
+  using nodes = new NodeClients(root, typeof who === 'string' ? { clientId: who } : who);
+  return await work(nodes);
 }
 
 export class NodeClients {
@@ -160,6 +156,10 @@ export class NodeClients {
   close(): void {
     this.closed = true;
     for (const client of this.clients.values()) client.close();
+  }
+
+  [Symbol.dispose](): void {
+    this.close();
   }
 
   /**

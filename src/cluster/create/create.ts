@@ -282,82 +282,80 @@ async function fillCluster(
     options.signal?.throwIfAborted();
     options.progress?.(line);
   };
-  const scratch = await fs.mkdtemp(path.join(options.scratchIn ?? os.tmpdir(), 'aurora-initdb-'));
-  try {
-    await giveTo(install, scratch);
-    const { superuser, fileSecret, open, finish } = await prepare(install, scratch);
-    const volumeId = options.laboratory ? labVolumeId(randomUUID()) : randomUUID();
-    const computeName = options.computeName ?? firstComputeName(options.tls ?? null);
-    const network = options.network ?? undefined;
-    const tls = await prepareTls(
-      layout,
-      volumeId,
-      localOf(members, options).map(({ id }) => id),
-      computeName,
-      options.tls ?? null,
-    );
-    const secrets = fileSecret === null ? [newSecret()] : [newSecret(), fileSecret];
-    writeFileSync(layout.secret, `${secrets.join('\n')}\n`, { mode: 0o600, flag: 'wx' });
-    await syncPath(layout.secret);
-    const source = await open(loadFileSecret(layout.secret), say);
-    const nodes: StorageNodeInfo[] = [];
-    for (const { id } of localOf(members, options)) {
-      const taken = [options.port, ...nodes.map(({ port }) => port)];
-      const address = options.movedTo?.[nodes.length] ?? (await nodeAddress(network, taken));
-      nodes.push({ id, ...address, dir: storageDir(layout, id) });
-    }
-    const others = (options.otherHosts ?? []).map((address, i): StorageNodeInfo => ({
-      id: members[nodes.length + i]!.id,
-      ...address,
-      dir: '',
-    }));
-    assertDistinct([...nodes, ...others]);
-    const local = nodes.map(({ id: nodeId, dir }) => ({ nodeId, dir }));
-    const pages = await fillNodes(source, { volumeId, nodes: local, placement }, options);
-    if (options.walDir !== undefined)
-      for (const { id, dir } of nodes) {
-        say(`moving the WAL of storage node ${id}`);
-        await moveWal({ dir, nodeId: id, volumeId }, options.walDir);
-        directory.add(walDirectoryOf(dir)!);
-      }
-    const directories = await makeComputeDirectories(layout, install);
-    const notice = outsideNotice(directories);
-    if (notice !== null) say(notice);
-    if (directories.outside !== null) directory.add(directories.outside);
-    const computeDir = path.join(directories.computes, computeName);
-    await fs.mkdir(computeDir, { mode: 0o711 });
-    const volume: VolumeInfo = {
-      volumeId,
-      systemId: source.systemIdentifier,
-      superuser,
-      copies: quorum.voters.length,
-      writeQuorum: quorum.writeQuorum,
-      readQuorum: quorum.readQuorum,
-      postgresMajor: options.major.postgresMajor,
-      ...withBindir({}, options.major, options.pgBindir ? path.resolve(options.pgBindir) : null),
-      runAs: options.runAs ?? null,
-      socketDir: directories.sockets,
-      createdAt: new Date().toISOString(),
-      historyMs: HISTORY_MS,
-      membership: { generation: 1, members, settled: 1, retired: [] },
-      ...(placement ? { isSpread: true } : {}),
-      ...(tls ? { tls } : {}),
-      ...(network ? { network } : {}),
-      ...(options.cacheBytes === undefined ? {} : { cacheBytes: options.cacheBytes }),
-    };
-    const filled = options.movedTo ? nodes.map((node) => ({ ...node, dir: '' })) : nodes;
-    Manifest.create(layout, volume, [...filled, ...others], {
-      name: computeName,
-      role: 'primary',
-      port: options.port,
-      dir: computeDir,
-    });
-    await finish?.();
-    const { slots } = source;
-    return { root: layout.root, superuser, port: options.port, pgVersion: install.version, pages, slots };
-  } finally {
-    await fs.rm(scratch, { recursive: true, force: true });
+  await using scratch = await fs.mkdtempDisposable(
+    path.join(options.scratchIn ?? os.tmpdir(), 'aurora-initdb-'),
+  );
+  await giveTo(install, scratch.path);
+  const { superuser, fileSecret, open, finish } = await prepare(install, scratch.path);
+  const volumeId = options.laboratory ? labVolumeId(randomUUID()) : randomUUID();
+  const computeName = options.computeName ?? firstComputeName(options.tls ?? null);
+  const network = options.network ?? undefined;
+  const tls = await prepareTls(
+    layout,
+    volumeId,
+    localOf(members, options).map(({ id }) => id),
+    computeName,
+    options.tls ?? null,
+  );
+  const secrets = fileSecret === null ? [newSecret()] : [newSecret(), fileSecret];
+  writeFileSync(layout.secret, `${secrets.join('\n')}\n`, { mode: 0o600, flag: 'wx' });
+  await syncPath(layout.secret);
+  const source = await open(loadFileSecret(layout.secret), say);
+  const nodes: StorageNodeInfo[] = [];
+  for (const { id } of localOf(members, options)) {
+    const taken = [options.port, ...nodes.map(({ port }) => port)];
+    const address = options.movedTo?.[nodes.length] ?? (await nodeAddress(network, taken));
+    nodes.push({ id, ...address, dir: storageDir(layout, id) });
   }
+  const others = (options.otherHosts ?? []).map((address, i): StorageNodeInfo => ({
+    id: members[nodes.length + i]!.id,
+    ...address,
+    dir: '',
+  }));
+  assertDistinct([...nodes, ...others]);
+  const local = nodes.map(({ id: nodeId, dir }) => ({ nodeId, dir }));
+  const pages = await fillNodes(source, { volumeId, nodes: local, placement }, options);
+  if (options.walDir !== undefined)
+    for (const { id, dir } of nodes) {
+      say(`moving the WAL of storage node ${id}`);
+      await moveWal({ dir, nodeId: id, volumeId }, options.walDir);
+      directory.add(walDirectoryOf(dir)!);
+    }
+  const directories = await makeComputeDirectories(layout, install);
+  const notice = outsideNotice(directories);
+  if (notice !== null) say(notice);
+  if (directories.outside !== null) directory.add(directories.outside);
+  const computeDir = path.join(directories.computes, computeName);
+  await fs.mkdir(computeDir, { mode: 0o711 });
+  const volume: VolumeInfo = {
+    volumeId,
+    systemId: source.systemIdentifier,
+    superuser,
+    copies: quorum.voters.length,
+    writeQuorum: quorum.writeQuorum,
+    readQuorum: quorum.readQuorum,
+    postgresMajor: options.major.postgresMajor,
+    ...withBindir({}, options.major, options.pgBindir ? path.resolve(options.pgBindir) : null),
+    runAs: options.runAs ?? null,
+    socketDir: directories.sockets,
+    createdAt: new Date().toISOString(),
+    historyMs: HISTORY_MS,
+    membership: { generation: 1, members, settled: 1, retired: [] },
+    ...(placement ? { isSpread: true } : {}),
+    ...(tls ? { tls } : {}),
+    ...(network ? { network } : {}),
+    ...(options.cacheBytes === undefined ? {} : { cacheBytes: options.cacheBytes }),
+  };
+  const filled = options.movedTo ? nodes.map((node) => ({ ...node, dir: '' })) : nodes;
+  Manifest.create(layout, volume, [...filled, ...others], {
+    name: computeName,
+    role: 'primary',
+    port: options.port,
+    dir: computeDir,
+  });
+  await finish?.();
+  const { slots } = source;
+  return { root: layout.root, superuser, port: options.port, pgVersion: install.version, pages, slots };
 }
 
 function localOf<T>(members: readonly T[], { otherHosts = [] }: BuildOptions): T[] {

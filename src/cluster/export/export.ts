@@ -88,18 +88,14 @@ export function exportCluster(options: ExportOptions): Promise<Exported> {
 async function exportFrom(root: string, options: ExportOptions): Promise<Exported> {
   // Without its tables, the directory is an upgrade's own.
   if (!options.leavesEmpty) assertNotMasked(root, 'an export');
-  const source = await ExportSource.open(root, options.stop, options.warn);
+  await using source = await ExportSource.open(root, options.stop, options.warn);
+  const install = await postgresOf(source.volume);
+  const directory = ExportDirectory.claim(options.dataDir, install.runAs);
   try {
-    const install = await postgresOf(source.volume);
-    const directory = ExportDirectory.claim(options.dataDir, install.runAs);
-    try {
-      return await fill(directory, source, install, options);
-    } catch (err) {
-      directory.undo();
-      throw onDisk(err, options.dataDir);
-    }
-  } finally {
-    await source.close();
+    return await fill(directory, source, install, options);
+  } catch (err) {
+    directory.undo();
+    throw onDisk(err, options.dataDir);
   }
 }
 

@@ -72,40 +72,36 @@ export class ExportSource {
     warn: (line: string) => void,
     clientId = CLIENT,
   ): Promise<ExportSource> {
-    const clients = new NodeClients(root, { clientId });
-    try {
-      const answers = await clients
-        .ask((client) => client.status(ASK_TIMEOUT_MS))
-        .catch((err: unknown) => {
-          if (clientId !== CLIENT || !isDbError(err, 'INSPECT_NO_NODE')) throw err;
-          // While the primary runs, an export lacks the rows of unlogged tables.
-          throw new DbError('INSPECT_NO_NODE', err.message, {
-            hint: `Start only the storage nodes, with: aurora storage start -D ${shellWord(clients.home)}`,
-          });
+    using clients = new NodeClients(root, { clientId });
+    const answers = await clients
+      .ask((client) => client.status(ASK_TIMEOUT_MS))
+      .catch((err: unknown) => {
+        if (clientId !== CLIENT || !isDbError(err, 'INSPECT_NO_NODE')) throw err;
+        // While the primary runs, an export lacks the rows of unlogged tables.
+        throw new DbError('INSPECT_NO_NODE', err.message, {
+          hint: `Start only the storage nodes, with: aurora storage start -D ${shellWord(clients.home)}`,
         });
-      await Cluster.use(root, (cluster) => syncMembers(cluster, clients));
-      const { volume, nodes } = clients.members();
-      const access = toolAccess(clients.layout, volume);
-      const links = new StorageLinks(nodes, { ...access, clientId, log: SILENT });
-      const source = new ExportSource(
-        volume,
-        loadFileSecret(clients.layout.secret),
-        links,
-        stop,
-        warn,
-        clientId,
-      );
-      try {
-        await source.connect(nodes.length);
-        if (answers.some(({ value }) => value?.placementVersion !== undefined)) await source.findHolders();
-      } catch (err) {
-        await source.close();
-        throw err;
-      }
-      return source;
-    } finally {
-      clients.close();
+      });
+    await Cluster.use(root, (cluster) => syncMembers(cluster, clients));
+    const { volume, nodes } = clients.members();
+    const access = toolAccess(clients.layout, volume);
+    const links = new StorageLinks(nodes, { ...access, clientId, log: SILENT });
+    const source = new ExportSource(
+      volume,
+      loadFileSecret(clients.layout.secret),
+      links,
+      stop,
+      warn,
+      clientId,
+    );
+    try {
+      await source.connect(nodes.length);
+      if (answers.some(({ value }) => value?.placementVersion !== undefined)) await source.findHolders();
+    } catch (err) {
+      await source.close();
+      throw err;
     }
+    return source;
   }
 
   /** How many nodes are read from. */
@@ -222,6 +218,10 @@ export class ExportSource {
     this.lease?.close();
     this.members?.close();
     await this.links.close();
+  }
+
+  [Symbol.asyncDispose](): Promise<void> {
+    return this.close();
   }
 
   /** Learns who holds each group, and who votes. */

@@ -59,16 +59,12 @@ export async function settleInPlace(
   say: Say = () => undefined,
   isSameMember = false,
 ): Promise<void> {
-  const manifest = Manifest.open(layout);
-  try {
-    secretOf(layout);
-    offerInstallation(layout.root);
-    await settle(layout, manifest, say, isSameMember);
-    manifest.keepSpare();
-    if (!manifest.volume.isBranch) keepSpareSecret(layout);
-  } finally {
-    manifest.close();
-  }
+  using manifest = Manifest.open(layout);
+  secretOf(layout);
+  offerInstallation(layout.root);
+  await settle(layout, manifest, say, isSameMember);
+  manifest.keepSpare();
+  if (!manifest.volume.isBranch) keepSpareSecret(layout);
 }
 
 async function settle(

@@ -30,7 +30,7 @@ export async function restartAll(options: RestartOptions): Promise<Started> {
   await checkRestart(root, options);
   await assertRoomToRestart(root);
   await takeDestinations(options);
-  const interrupt = new Interrupt(() => {
+  using interrupt = new Interrupt(() => {
     options.onCancelled?.();
     interrupt.release();
   }, options.cancellation);
@@ -57,8 +57,6 @@ export async function restartAll(options: RestartOptions): Promise<Started> {
   } catch (err) {
     if (isDbError(err, 'CLUSTER_TIMEOUT')) interrupt.check(err.hint);
     throw err;
-  } finally {
-    interrupt.release();
   }
 }
 

@@ -87,7 +87,7 @@ export async function joinLoneNode(
   const hadWal = walDir !== undefined && existsSync(path.join(walDir, node.nodeId, LOG_DIRECTORY));
   const made = prepareLoneNode(dir, node);
   const name = storageDaemonName(node.nodeId);
-  const interrupt = new Interrupt(() => {
+  using interrupt = new Interrupt(() => {
     signalTo(runningProcess(runDirOf(dir), name), 'SIGTERM');
   }, cancellation);
   try {
@@ -103,8 +103,6 @@ export async function joinLoneNode(
     }
     interrupt.check();
     throw err;
-  } finally {
-    interrupt.release();
   }
 }
 
@@ -173,7 +171,7 @@ export async function stopLoneNode({ root: dir, timeoutMs, warn }: Operation): P
 export async function loneNodeStatus(dir: string): Promise<NodeStatus | null> {
   const node = readLoneNode(dir);
   if (runningPid(runDirOf(dir), storageDaemonName(node.nodeId)) === null) return null;
-  const client = await StorageClient.connect(node, {
+  using client = await StorageClient.connect(node, {
     secret: loadSecret(node.secretFile),
     tls: node.tls ? TlsCredentials.load(node.tls) : null,
     volumeId: node.volumeId,
@@ -182,9 +180,5 @@ export async function loneNodeStatus(dir: string): Promise<NodeStatus | null> {
     nodeId: node.nodeId,
     connectTimeoutMs: ASK_MS,
   });
-  try {
-    return await client.status(ASK_MS);
-  } finally {
-    client.close();
-  }
+  return await client.status(ASK_MS);
 }

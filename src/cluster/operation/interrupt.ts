@@ -32,12 +32,8 @@ export class Interrupt {
     source: Cancellation | undefined,
     work: (interrupt: Interrupt) => Promise<T>,
   ): Promise<T> {
-    const interrupt = new Interrupt(undefined, source);
-    try {
-      return await work(interrupt);
-    } finally {
-      interrupt.release();
-    }
+    using interrupt = new Interrupt(undefined, source);
+    return await work(interrupt);
   }
 
   /** As during(), but reports an interruption in place of any other result: the same ^C may have made a program fail. */
@@ -59,6 +55,10 @@ export class Interrupt {
   release(): void {
     if (this.source === 'process') for (const signal of SIGNALS) process.off(signal, this.onSignal);
     else this.source.removeEventListener('abort', this.onAbort);
+  }
+
+  [Symbol.dispose](): void {
+    this.release();
   }
 
   private record(cause: NodeJS.Signals | 'the caller'): void {

@@ -286,6 +286,10 @@ export class Manifest {
     this.file.close();
   }
 
+  [Symbol.dispose](): void {
+    this.close();
+  }
+
   private storeOptions(name: string, options: ComputeOptions): void {
     const { db } = this.file;
     // Clusters whose computes all have the defaults lack the table.

@@ -224,15 +224,11 @@ async function createOnce(file: string, make: (scratch: string) => Promise<void>
   if (await isThere(file)) return;
   const dir = path.dirname(file);
   await fs.mkdir(dir, { recursive: true, mode: 0o755 });
-  const scratch = await fs.mkdtemp(path.join(dir, 'build-'));
-  try {
-    const made = path.join(scratch, path.basename(file));
-    await make(made);
-    await fs.chmod(made, 0o755);
-    await fs.rename(made, file);
-  } finally {
-    await fs.rm(scratch, { recursive: true, force: true });
-  }
+  await using scratch = await fs.mkdtempDisposable(path.join(dir, 'build-'));
+  const made = path.join(scratch.path, path.basename(file));
+  await make(made);
+  await fs.chmod(made, 0o755);
+  await fs.rename(made, file);
 }
 
 /**

@@ -64,30 +64,26 @@ const START_WITHOUT = `Start once without the library, aurora start -o "-c ${PRE
 export async function probePreload(server: ProbedServer): Promise<PreloadProbe> {
   if (!(await mayPreload(server))) return { managers: [], failure: null };
   const { install, dataDir, settings } = server;
-  const directory = await fs.mkdtemp(path.join(path.dirname(dataDir), 'preload-'));
-  try {
-    await makeProbeDir(install, dataDir, directory);
-    const unknownName = `none_${randomBytes(6).toString('hex')}`;
-    const forced: Record<string, string> = {
-      ...settings,
-      // Read where it is, so that the files which it includes are found.
-      config_file: settings['config_file'] ?? path.join(dataDir, 'postgresql.conf'),
-      data_directory: directory,
-      wal_consistency_checking: unknownName,
-      ssl: 'off',
-      logging_collector: 'off',
-      log_destination: 'stderr',
-      log_min_messages: 'log',
-      log_error_verbosity: 'default',
-      log_line_prefix: '',
-      lc_messages: 'C',
-    };
-    const said = await runPostgres(install, directory, forced);
-    const failure = said.includes(unknownName) ? null : reasons(said);
-    return { managers: registrations(said), failure };
-  } finally {
-    await fs.rm(directory, { recursive: true, force: true });
-  }
+  await using directory = await fs.mkdtempDisposable(path.join(path.dirname(dataDir), 'preload-'));
+  await makeProbeDir(install, dataDir, directory.path);
+  const unknownName = `none_${randomBytes(6).toString('hex')}`;
+  const forced: Record<string, string> = {
+    ...settings,
+    // Read where it is, so that the files which it includes are found.
+    config_file: settings['config_file'] ?? path.join(dataDir, 'postgresql.conf'),
+    data_directory: directory.path,
+    wal_consistency_checking: unknownName,
+    ssl: 'off',
+    logging_collector: 'off',
+    log_destination: 'stderr',
+    log_min_messages: 'log',
+    log_error_verbosity: 'default',
+    log_line_prefix: '',
+    lc_messages: 'C',
+  };
+  const said = await runPostgres(install, directory.path, forced);
+  const failure = said.includes(unknownName) ? null : reasons(said);
+  return { managers: registrations(said), failure };
 }
 
 /** Most clusters preload nothing, and pay nothing for this. An included file may say anything. */

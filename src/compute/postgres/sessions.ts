@@ -73,6 +73,10 @@ export class VolumeSessions {
     await Promise.all(open.map((client) => this.end(client)));
   }
 
+  [Symbol.asyncDispose](): Promise<void> {
+    return this.close();
+  }
+
   /** Like run(), for several statements. */
   async inSession<T>(use: (client: pg.Client) => Promise<T>, database?: string): Promise<T> {
     const client = await (database === undefined

@@ -107,15 +107,11 @@ export class PrimaryRun extends PostgresRun {
   /** Gives up after `ms`. Throws as logExactSequences. */
   async logSequences(ms: number): Promise<void> {
     const { config, log } = this.context;
-    const sessions = new VolumeSessions({ ...config, log });
-    try {
-      await untilStopped(
-        logExactSequences(sessions, this.parts.writer.sequencesAhead),
-        AbortSignal.timeout(ms),
-      );
-    } finally {
-      await sessions.close();
-    }
+    await using sessions = new VolumeSessions({ ...config, log });
+    await untilStopped(
+      logExactSequences(sessions, this.parts.writer.sequencesAhead),
+      AbortSignal.timeout(ms),
+    );
   }
 
   protected async stopNow(mode: StopMode): Promise<void> {

@@ -59,17 +59,9 @@ export async function* exactSequences(
 
 /** Null: it is damaged. */
 async function readFirstPage(file: string, mapFile: string): Promise<Buffer | null> {
-  const data = await fs.open(file);
-  try {
-    const map = await fs.open(mapFile);
-    try {
-      return readVerified(data.fd, map.fd, 0);
-    } finally {
-      await map.close();
-    }
-  } finally {
-    await data.close();
-  }
+  await using data = await fs.open(file);
+  await using map = await fs.open(mapFile);
+  return readVerified(data.fd, map.fd, 0);
 }
 
 function tupleOf(page: Buffer): Buffer {

@@ -49,18 +49,12 @@ export class WalSpace {
   /** On a replica it is a restartpoint, which frees WAL only up to the primary's last checkpoint. */
   private async checkpoint(at: number, free: number): Promise<void> {
     const { config, log } = this.context;
-    const sessions = new VolumeSessions({ ...config, log });
-    try {
-      const rows = await sessions.run(
-        'select redo_lsn::text as redo from pg_catalog.pg_control_checkpoint()',
-      );
-      this.since = parseLsn((rows[0] as { redo: string }).redo);
-      if (at - this.since < Math.max(LEAST_BYTES, free / SHARE)) return;
-      log.info({ freeBytes: free }, 'the disk has little free space: a checkpoint lets WAL files be reused');
-      await sessions.run('checkpoint');
-      this.since = at;
-    } finally {
-      await sessions.close();
-    }
+    await using sessions = new VolumeSessions({ ...config, log });
+    const rows = await sessions.run('select redo_lsn::text as redo from pg_catalog.pg_control_checkpoint()');
+    this.since = parseLsn((rows[0] as { redo: string }).redo);
+    if (at - this.since < Math.max(LEAST_BYTES, free / SHARE)) return;
+    log.info({ freeBytes: free }, 'the disk has little free space: a checkpoint lets WAL files be reused');
+    await sessions.run('checkpoint');
+    this.since = at;
   }
 }

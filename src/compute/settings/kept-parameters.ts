@@ -85,11 +85,7 @@ async function valuesIn(files: Files, secret: Buffer): Promise<Map<string, strin
   );
   if (!entries.some(isInclude)) return new Map(entries.map(({ name, value }) => [name, value]));
   const named = await openBundle(secret, files, NAMED_FILES);
-  const directory = await fs.mkdtemp(path.join(os.tmpdir(), 'aurora-settings-'));
-  try {
-    await writeFiles(directory, [...files.filter(({ name }) => isConf(name)), ...named], null, true);
-    return new Map([...(await settingValues(directory))].map(([name, { value }]) => [name, value]));
-  } finally {
-    await fs.rm(directory, { recursive: true, force: true });
-  }
+  await using directory = await fs.mkdtempDisposable(path.join(os.tmpdir(), 'aurora-settings-'));
+  await writeFiles(directory.path, [...files.filter(({ name }) => isConf(name)), ...named], null, true);
+  return new Map([...(await settingValues(directory.path))].map(([name, { value }]) => [name, value]));
 }

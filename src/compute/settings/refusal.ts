@@ -12,17 +12,15 @@ export async function refusalOf(
   settings: Readonly<Record<string, string>>,
 ): Promise<string | null> {
   if (Object.keys(settings).length === 0) return null;
-  const directory = await fs.mkdtemp(path.join(os.tmpdir(), 'aurora-config-'));
+  await using directory = await fs.mkdtempDisposable(path.join(os.tmpdir(), 'aurora-config-'));
   try {
-    await fs.writeFile(path.join(directory, 'postgresql.conf'), '');
-    await giveTo(install, directory);
-    await giveTo(install, path.join(directory, 'postgresql.conf'));
-    await settingAtStart(install, directory, settings, 'port');
+    await fs.writeFile(path.join(directory.path, 'postgresql.conf'), '');
+    await giveTo(install, directory.path);
+    await giveTo(install, path.join(directory.path, 'postgresql.conf'));
+    await settingAtStart(install, directory.path, settings, 'port');
     return null;
   } catch (err) {
     if (!isDbError(err, 'COMPUTE_BAD_SETTINGS')) throw err;
     return err.message;
-  } finally {
-    await fs.rm(directory, { recursive: true, force: true });
   }
 }

@@ -57,14 +57,10 @@ export const trySettings = (server: TriedServer): Promise<Trial> => clearing(run
 
 async function runTrial(server: TriedServer): Promise<Trial> {
   const { install, dataDir, scratch = path.dirname(dataDir) } = server;
-  const directory = await fs.mkdtemp(path.join(scratch, 'trial-'));
-  try {
-    await giveTo(install, directory);
-    await writeFiles(directory, await trialFiles(server), install.runAs, true);
-    return judge(await runPostgres(server, directory), directory, dataDir);
-  } finally {
-    await fs.rm(directory, { recursive: true, force: true });
-  }
+  await using directory = await fs.mkdtempDisposable(path.join(scratch, 'trial-'));
+  await giveTo(install, directory.path);
+  await writeFiles(directory.path, await trialFiles(server), install.runAs, true);
+  return judge(await runPostgres(server, directory.path), directory.path, dataDir);
 }
 
 async function trialFiles({ dataDir, files }: TriedServer): Promise<NamedFile[]> {

@@ -40,12 +40,8 @@ export const nodeFs: LogFs = {
   mkdir: async (dir) => void (await fs.promises.mkdir(dir, { recursive: true, mode: 0o700 })),
   list: (dir) => fs.promises.readdir(dir),
   async syncDir(dir) {
-    const handle = await fs.promises.open(dir, 'r');
-    try {
-      await handle.sync();
-    } finally {
-      await handle.close();
-    }
+    await using handle = await fs.promises.open(dir, 'r');
+    await handle.sync();
   },
   readFile: (path) => fs.promises.readFile(path),
   open: (path, flags) => open(path, flags, 0o600),

@@ -516,6 +516,10 @@ export class LogStore {
     }
   }
 
+  [Symbol.asyncDispose](): Promise<void> {
+    return this.close();
+  }
+
   /**
    * Like close(), but returns state that spares the next open() in this process from reading the files again.
    */

@@ -734,6 +734,10 @@ export class PageStore {
     await this.parts.db.close();
   }
 
+  [Symbol.asyncDispose](): Promise<void> {
+    return this.close();
+  }
+
   /**
    * Raises the horizon, if it is lower: garbage collection may then remove the history before it. The new
    * horizon becomes durable no later than any removal. It stops at the LSN of a fill (upkeep/fill.ts). Throws

@@ -46,22 +46,18 @@ export async function replayTrace(root: string, trace: Trace, options: ReplayOpt
     throw new DbError('USAGE_TRACE', 'the trace has no page request to a storage node', {
       hint: "Record while the compute's cache is cold, or smaller than the data.",
     });
-  const source = await ExportSource.open(root, options.signal, options.warn, 'replay');
-  try {
-    if (source.volume.volumeId !== trace.header.volumeId)
-      throw new DbError(
-        'USAGE_TRACE',
-        `the trace is of volume ${trace.header.volumeId}, not of ${source.volume.volumeId}`,
-        {
-          hint: 'Name the cluster and the branch that it was recorded on, with -D and --branch.',
-        },
-      );
-    const now = await source.locate(null);
-    await source.keep(now);
-    return await send(source, requests, now, options);
-  } finally {
-    await source.close();
-  }
+  await using source = await ExportSource.open(root, options.signal, options.warn, 'replay');
+  if (source.volume.volumeId !== trace.header.volumeId)
+    throw new DbError(
+      'USAGE_TRACE',
+      `the trace is of volume ${trace.header.volumeId}, not of ${source.volume.volumeId}`,
+      {
+        hint: 'Name the cluster and the branch that it was recorded on, with -D and --branch.',
+      },
+    );
+  const now = await source.locate(null);
+  await source.keep(now);
+  return await send(source, requests, now, options);
 }
 
 async function send(

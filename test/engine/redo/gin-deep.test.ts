@@ -45,7 +45,7 @@ const TRAITS = [
 ];
 
 async function run(): Promise<Outcome> {
-  const server = await startPlainPostgres({
+  await using server = await startPlainPostgres({
     settings: {
       full_page_writes: 'off',
       autovacuum: 'off',
@@ -57,25 +57,21 @@ async function run(): Promise<Outcome> {
       synchronize_seqscans: 'off',
     },
   });
-  try {
-    const client = await server.client();
-    for (const statement of PREPARE) await client.query(statement);
-    await client.query("ALTER SYSTEM SET wal_consistency_checking = 'gin'");
-    await server.stop();
-    const from = await shutdownCheckpoint(server.dataDir);
-    const pages = await PageMap.fromDataDir(server.dataDir);
-    await server.start();
-    const again = await server.client();
-    for (const statement of WORKLOAD) await again.query(statement);
-    const relations = await permanentRelations(server, ['postgres', 'template1']);
-    await server.stop();
-    const to = await shutdownCheckpoint(server.dataDir);
-    const report = await replay(server.dataDir, pages, from, to, { walLogHints: false, checksums: false });
-    const theirs = await PageMap.fromDataDir(server.dataDir);
-    return { report, files: compareWithFiles(pages, theirs, relations, report.hintLsns, []) };
-  } finally {
-    await server.destroy();
-  }
+  const client = await server.client();
+  for (const statement of PREPARE) await client.query(statement);
+  await client.query("ALTER SYSTEM SET wal_consistency_checking = 'gin'");
+  await server.stop();
+  const from = await shutdownCheckpoint(server.dataDir);
+  const pages = await PageMap.fromDataDir(server.dataDir);
+  await server.start();
+  const again = await server.client();
+  for (const statement of WORKLOAD) await again.query(statement);
+  const relations = await permanentRelations(server, ['postgres', 'template1']);
+  await server.stop();
+  const to = await shutdownCheckpoint(server.dataDir);
+  const report = await replay(server.dataDir, pages, from, to, { walLogHints: false, checksums: false });
+  const theirs = await PageMap.fromDataDir(server.dataDir);
+  return { report, files: compareWithFiles(pages, theirs, relations, report.hintLsns, []) };
 }
 
 describe('redo of a posting tree of three levels', function () {

@@ -132,60 +132,56 @@ describe('RecordBoundaryScanner', () => {
 
   it("agrees with the decoder on PostgreSQL's own WAL", async function () {
     this.timeout(60_000);
-    const plain = await startPlainPostgres({
+    await using plain = await startPlainPostgres({
       initdbArgs: ['--wal-segsize=1'],
       settings: { wal_level: 'replica', wal_keep_size: '1GB' },
     });
-    try {
-      await plain.sql('checkpoint');
-      const [begin] = await plain.sql('select checkpoint_lsn::text as at from pg_control_checkpoint()');
-      await plain.sql('create table t (id int primary key, v text)');
-      for (let i = 0; i < 3; i++) {
-        await plain.sql(`insert into t select g, repeat('x', g % 900) from generate_series(${i * 1000}, ${i * 1000 + 999}) g;
+    await plain.sql('checkpoint');
+    const [begin] = await plain.sql('select checkpoint_lsn::text as at from pg_control_checkpoint()');
+    await plain.sql('create table t (id int primary key, v text)');
+    for (let i = 0; i < 3; i++) {
+      await plain.sql(`insert into t select g, repeat('x', g % 900) from generate_series(${i * 1000}, ${i * 1000 + 999}) g;
           select pg_logical_emit_message(true, 'p', repeat('m', 300000)); select pg_switch_wal()`);
-      }
-      const [end] = await plain.sql('select pg_current_wal_insert_lsn()::text as at');
-      await plain.stop();
-      const segmentSize = 1024 * 1024;
-      const start = parseLsn(begin!['at'] as string);
-      const first = Math.floor(start / segmentSize);
-      const dir = path.join(plain.dataDir, 'pg_wal');
-      const files = readdirSync(dir)
-        .filter((name) => /^[0-9A-F]{24}$/.test(name))
-        .sort();
-      const number = (name: string): number =>
-        parseInt(name.slice(8, 16), 16) * 4096 + parseInt(name.slice(16), 16);
-      const log = Buffer.concat(
-        files.filter((name) => number(name) >= first).map((name) => readFileSync(path.join(dir, name))),
-      );
-      const bytes = log.subarray(
-        start - first * segmentSize,
-        parseLsn(end!['at'] as string) - first * segmentSize,
-      );
-
-      const decoder = new WalStreamDecoder({ startLsn: start, segmentSize });
-      decoder.push(bytes);
-      const records: { startLsn: Lsn; endLsn: Lsn }[] = [];
-      for (let rec = decoder.next(); rec; rec = decoder.next())
-        records.push({ startLsn: rec.startLsn, endLsn: rec.endLsn });
-      assert.ok(records.length > 3000, `only ${records.length} records`);
-      assert.ok(bytes.length > 2 * segmentSize);
-      const covered = bytes.subarray(0, decoder.position - start);
-      await fc.assert(
-        fc.property(fc.array(fc.nat(bytes.length), { maxLength: 200 }), (cuts) =>
-          scan(start, covered, cuts, records, segmentSize),
-        ),
-        { numRuns: 10 },
-      );
-      scan(
-        start,
-        covered,
-        Array.from({ length: covered.length / 131072 }, (_, i) => i * 131072),
-        records,
-        segmentSize,
-      );
-    } finally {
-      await plain.destroy();
     }
+    const [end] = await plain.sql('select pg_current_wal_insert_lsn()::text as at');
+    await plain.stop();
+    const segmentSize = 1024 * 1024;
+    const start = parseLsn(begin!['at'] as string);
+    const first = Math.floor(start / segmentSize);
+    const dir = path.join(plain.dataDir, 'pg_wal');
+    const files = readdirSync(dir)
+      .filter((name) => /^[0-9A-F]{24}$/.test(name))
+      .sort();
+    const number = (name: string): number =>
+      parseInt(name.slice(8, 16), 16) * 4096 + parseInt(name.slice(16), 16);
+    const log = Buffer.concat(
+      files.filter((name) => number(name) >= first).map((name) => readFileSync(path.join(dir, name))),
+    );
+    const bytes = log.subarray(
+      start - first * segmentSize,
+      parseLsn(end!['at'] as string) - first * segmentSize,
+    );
+
+    const decoder = new WalStreamDecoder({ startLsn: start, segmentSize });
+    decoder.push(bytes);
+    const records: { startLsn: Lsn; endLsn: Lsn }[] = [];
+    for (let rec = decoder.next(); rec; rec = decoder.next())
+      records.push({ startLsn: rec.startLsn, endLsn: rec.endLsn });
+    assert.ok(records.length > 3000, `only ${records.length} records`);
+    assert.ok(bytes.length > 2 * segmentSize);
+    const covered = bytes.subarray(0, decoder.position - start);
+    await fc.assert(
+      fc.property(fc.array(fc.nat(bytes.length), { maxLength: 200 }), (cuts) =>
+        scan(start, covered, cuts, records, segmentSize),
+      ),
+      { numRuns: 10 },
+    );
+    scan(
+      start,
+      covered,
+      Array.from({ length: covered.length / 131072 }, (_, i) => i * 131072),
+      records,
+      segmentSize,
+    );
   });
 });

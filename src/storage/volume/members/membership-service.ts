@@ -121,7 +121,7 @@ export class MembershipService {
     for (let failures = 0; !signal.aborted && this.configuration === null; failures++) {
       const endpoint = join[failures % join.length]!;
       try {
-        const client = await StorageClient.connect(endpoint, {
+        using client = await StorageClient.connect(endpoint, {
           secret,
           tls,
           volumeId,
@@ -129,16 +129,12 @@ export class MembershipService {
           clientId: nodeId,
           signal,
         });
-        try {
-          const { configuration, settled } = await client.configuration();
-          if (configuration) this.logService.configure(configuration, settled);
-          this.logger.info(
-            { ...endpoint, generation: configuration?.generation ?? 0 },
-            'asked a member who the others are',
-          );
-        } finally {
-          client.close();
-        }
+        const { configuration, settled } = await client.configuration();
+        if (configuration) this.logService.configure(configuration, settled);
+        this.logger.info(
+          { ...endpoint, generation: configuration?.generation ?? 0 },
+          'asked a member who the others are',
+        );
       } catch (err) {
         if (signal.aborted) return;
         this.logger.warn(

@@ -30,65 +30,58 @@ try {
   const control = await fs.readFile(path.join(log.baseDir, 'global', 'pg_control'));
   await fs.cp(path.join(log.finalDir, 'pg_wal'), path.join(log.baseDir, 'pg_wal'), { recursive: true });
   const settings = { restore_command: 'false', hot_standby: 'off', autovacuum: 'off' };
-  const recovered = await startPlainPostgres({
+  await using recovered = await startPlainPostgres({
     copyOf: log.baseDir,
     signalFile: 'recovery.signal',
     settings,
   });
-  try {
-    await recovered.stop();
-    const forks: Recording['forks'] = [];
-    for (const { relNumber, fork, files } of await relationsIn(recovered.dataDir, `base/${DATABASE.dbOid}`)) {
-      if (relNumber < FIRST_USER_OID || fork === ForkNumber.fsm) continue;
-      const pages = splitPages(await fs.readFile(files[0]!)).map((page) => digestOf(page, fork));
-      forks.push({ ...DATABASE, relNumber, fork, pages });
-    }
-    const multixacts = [...(await stateOfFiles(recovered.dataDir)).slrus]
-      .filter(([name]) => name.startsWith('multixact'))
-      .map(([name, page]) => [name, digestOf(page, null)]);
-    const run = (program: string, ...args: string[]): string =>
-      execFileSync(path.join(recovered.install.bindir, program), args, {
-        encoding: 'utf8',
-        maxBuffer: 2 ** 26,
-      });
-    const shown = (label: string): string | undefined =>
-      new RegExp(`${label}: +(\\w+)`).exec(run('pg_controldata', log.finalDir))?.[1];
-    const [begin, end] = [log.importLsn, log.records.at(-1)!.endLsn];
-    const directory = await openWalDirectory(log.finalDir);
-    let wal = Buffer.alloc(0);
-    while (begin + wal.length < end)
-      wal = Buffer.concat([wal, await directory.read(lsn(begin + wal.length), end)]);
-    await directory.close();
-    const recording: Recording = {
-      control: control.toString('base64'),
-      wal: wal.toString('base64'),
-      begin,
-      forks,
-      multixacts: Object.fromEntries(multixacts),
-      counters: {
-        nextMulti: Number(shown('NextMultiXactId')),
-        nextMultiOffset: Number(shown('NextMultiOffset')),
-        ...(shown('logical decoding') && { logicalDecoding: shown('logical decoding') === 'on' }),
-      },
-      lines: run(
-        'pg_waldump',
-        '-p',
-        path.join(log.finalDir, 'pg_wal'),
-        '-s',
-        formatLsn(begin),
-        '-e',
-        formatLsn(end),
-      )
-        .split('\n')
-        .filter((line) => /^rmgr: (?!Transaction)/.test(line)),
-    };
-    await fs.writeFile(
-      recordingFile(TEST_MAJOR.postgresMajor),
-      brotliCompressSync(JSON.stringify(recording)),
-    );
-  } finally {
-    await recovered.destroy();
+  await recovered.stop();
+  const forks: Recording['forks'] = [];
+  for (const { relNumber, fork, files } of await relationsIn(recovered.dataDir, `base/${DATABASE.dbOid}`)) {
+    if (relNumber < FIRST_USER_OID || fork === ForkNumber.fsm) continue;
+    const pages = splitPages(await fs.readFile(files[0]!)).map((page) => digestOf(page, fork));
+    forks.push({ ...DATABASE, relNumber, fork, pages });
   }
+  const multixacts = [...(await stateOfFiles(recovered.dataDir)).slrus]
+    .filter(([name]) => name.startsWith('multixact'))
+    .map(([name, page]) => [name, digestOf(page, null)]);
+  const run = (program: string, ...args: string[]): string =>
+    execFileSync(path.join(recovered.install.bindir, program), args, {
+      encoding: 'utf8',
+      maxBuffer: 2 ** 26,
+    });
+  const shown = (label: string): string | undefined =>
+    new RegExp(`${label}: +(\\w+)`).exec(run('pg_controldata', log.finalDir))?.[1];
+  const [begin, end] = [log.importLsn, log.records.at(-1)!.endLsn];
+  const directory = await openWalDirectory(log.finalDir);
+  let wal = Buffer.alloc(0);
+  while (begin + wal.length < end)
+    wal = Buffer.concat([wal, await directory.read(lsn(begin + wal.length), end)]);
+  await directory.close();
+  const recording: Recording = {
+    control: control.toString('base64'),
+    wal: wal.toString('base64'),
+    begin,
+    forks,
+    multixacts: Object.fromEntries(multixacts),
+    counters: {
+      nextMulti: Number(shown('NextMultiXactId')),
+      nextMultiOffset: Number(shown('NextMultiOffset')),
+      ...(shown('logical decoding') && { logicalDecoding: shown('logical decoding') === 'on' }),
+    },
+    lines: run(
+      'pg_waldump',
+      '-p',
+      path.join(log.finalDir, 'pg_wal'),
+      '-s',
+      formatLsn(begin),
+      '-e',
+      formatLsn(end),
+    )
+      .split('\n')
+      .filter((line) => /^rmgr: (?!Transaction)/.test(line)),
+  };
+  await fs.writeFile(recordingFile(TEST_MAJOR.postgresMajor), brotliCompressSync(JSON.stringify(recording)));
 } finally {
   await log.destroy();
 }

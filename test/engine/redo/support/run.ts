@@ -20,31 +20,27 @@ export async function runAndReplay(
   ctx: RedoContext,
   workload: (server: PlainPostgres) => Promise<void>,
 ): Promise<Outcome> {
-  const server = await startPlainPostgres({ settings: { ...KEEP, ...settings } });
-  try {
-    await server.stop();
-    const from = await shutdownCheckpoint(server.dataDir);
-    const pages = await PageMap.fromDataDir(server.dataDir);
-    await server.start();
-    await workload(server);
-    const databases = await server.sql('SELECT datname FROM pg_database WHERE datallowconn ORDER BY oid');
-    const relations = await permanentRelations(
-      server,
-      databases.map((row) => String(row['datname'])),
-    );
-    await server.stop();
-    const report = await replay(server.dataDir, pages, from, await shutdownCheckpoint(server.dataDir), ctx);
-    const files = compareWithFiles(
-      pages,
-      await PageMap.fromDataDir(server.dataDir),
-      relations,
-      report.hintLsns,
-      ['copy_wal'],
-    );
-    return { report, files };
-  } finally {
-    await server.destroy();
-  }
+  await using server = await startPlainPostgres({ settings: { ...KEEP, ...settings } });
+  await server.stop();
+  const from = await shutdownCheckpoint(server.dataDir);
+  const pages = await PageMap.fromDataDir(server.dataDir);
+  await server.start();
+  await workload(server);
+  const databases = await server.sql('SELECT datname FROM pg_database WHERE datallowconn ORDER BY oid');
+  const relations = await permanentRelations(
+    server,
+    databases.map((row) => String(row['datname'])),
+  );
+  await server.stop();
+  const report = await replay(server.dataDir, pages, from, await shutdownCheckpoint(server.dataDir), ctx);
+  const files = compareWithFiles(
+    pages,
+    await PageMap.fromDataDir(server.dataDir),
+    relations,
+    report.hintLsns,
+    ['copy_wal'],
+  );
+  return { report, files };
 }
 
 export async function runFile(server: PlainPostgres, ...names: string[]): Promise<void> {

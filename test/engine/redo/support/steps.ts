@@ -130,11 +130,7 @@ async function cutLog(dataDir: string, at: Lsn): Promise<void> {
   const directory = path.join(dataDir, 'pg_wal');
   for (const name of await fs.readdir(directory))
     if (/^[0-9A-F]{24}$/.test(name) && name > last) await fs.rm(path.join(directory, name));
-  const handle = await fs.open(path.join(directory, last), 'r+');
-  try {
-    const offset = at % segmentSize;
-    await handle.write(Buffer.alloc(segmentSize - offset), 0, segmentSize - offset, offset);
-  } finally {
-    await handle.close();
-  }
+  await using handle = await fs.open(path.join(directory, last), 'r+');
+  const offset = at % segmentSize;
+  await handle.write(Buffer.alloc(segmentSize - offset), 0, segmentSize - offset, offset);
 }
