@@ -44,6 +44,13 @@ const BESIDE_FACADE = new Set([
 /** The gateway is a daemon that runs in the foreground. It reads the cluster's directory as other daemons do. */
 const isGateway = (file: string): boolean => /^(commands|src\/cli)\/gateway\b/.test(file);
 
+/** The core, as docs/ARCHITECTURE.md has it. */
+const CORE =
+  /^src\/(engine\/(quorum|log|wal|page|redo|control|pages)|net|storage|compute\/(primary|run|postgres|replication|shipping|nodes|pagein))\//;
+/** The directories of features without which a cluster can commit, read and recover. */
+const FEATURE =
+  /^src\/(archive|engine\/(lab|pages\/pool|placement|policies|trace)|net\/fabric|storage\/(fetch|node\/placement|volume\/archive)|compute\/(borrowing|failover|follow|logical|point-in-time|replica|sleep|slots|trace|warm))(?=\/)/;
+
 /** Turns each import into one between the two entries of the directory in which the paths of its files part. */
 function roomsOf(arrows: readonly (readonly [from: string, to: string])[]): Map<string, Set<string>> {
   const rooms = new Map<string, Set<string>>();
@@ -89,6 +96,14 @@ describe('the sources', () => {
       upwards.map(([from, to]) => `${from} -> ${to}`),
       [],
     );
+  });
+
+  it('import optional features into the core only where core-exceptions.txt says so', () => {
+    const found = arrows
+      .filter(([from, to]) => CORE.test(from) && !FEATURE.test(from) && FEATURE.test(to))
+      .map(([from, to]) => `${from} ${FEATURE.exec(to)![0]}`);
+    const listed = readFileSync(path.join(import.meta.dirname, 'core-exceptions.txt'), 'utf8');
+    assert.deepEqual([...new Set(found)].sort(), listed.trimEnd().split('\n'));
   });
 
   it('manage a cluster only through the facade, in commands', () => {
