@@ -57,7 +57,7 @@ With --logical, it follows one database of PostgreSQL 14 or later by logical rep
     'ignore-collations': Flags.boolean({
       description: 'follow although this host sorts text or trigrams differently from the source',
     }),
-    rewind: Flags.boolean({ description: 'give up the transactions of main that the source lacks' }),
+    rewind: Flags.boolean({ description: 'discard the transactions of main that the source lacks' }),
     logical: Flags.boolean({
       description: 'follow the database of the URL by logical replication',
       exclusive: ['rewind', 'max-rate', 'source-secret'],

@@ -4,7 +4,7 @@ import { Flags } from '@oclif/core';
 import { ClusterCommand } from '../../src/cli/cluster-command.js';
 import { directoryFlag } from '../../src/cli/command.js';
 import { bytesOf } from '../../src/cli/flags/flags.js';
-import { StandaloneNode } from '../../src/cluster/manager/standalone-node.js';
+import { StandastandaloneNode } from '../../src/cluster/manager/standalone-node.js';
 import { printable } from '../../src/base/printable.js';
 import { POOL_BYTES_MIN, poolOverrides, type PoolSettings } from '../../src/storage/config.js';
 import { roomIn, SHARED_MEMORY, whyNoPool } from '../../src/storage/pool-files.js';
@@ -69,7 +69,7 @@ The settings are kept in the directory of the cluster, or of a standalone node. 
         port: flags['fabric-port'],
       },
     };
-    const standalone = new StandaloneNode(dir);
+    const standalone = new StandastandaloneNode(dir);
     const owner = (await standalone.exists()) ? standalone : this.cluster(dir).storage;
     const overrides = poolOverrides();
     const kept = await owner.configurePool(wanted);

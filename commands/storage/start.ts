@@ -2,7 +2,7 @@ import path from 'node:path';
 import { Args, Flags } from '@oclif/core';
 import { ClusterCommand } from '../../src/cli/cluster-command.js';
 import { directoryFlag } from '../../src/cli/command.js';
-import { StandaloneNode } from '../../src/cluster/manager/standalone-node.js';
+import { StandastandaloneNode } from '../../src/cluster/manager/standalone-node.js';
 import { givenTls } from '../../src/cli/flags/new-cluster-flags.js';
 import { addressOf, volumeFlags, walDirFlag } from '../../src/cli/flags/storage-flags.js';
 import { DbError } from '../../src/base/errors.js';
@@ -59,7 +59,7 @@ With --join, starts a standalone node in its own directory (-D). It gets the lis
     const say = this.printer(flags);
     const timeoutMs = flags.timeout * 1000;
     const walDir = flags['wal-dir'];
-    const standalone = new StandaloneNode(dir, { handleSignals: true });
+    const standalone = new StandastandaloneNode(dir, { handleSignals: true });
     if (flags.join !== undefined) {
       const kept = await standalone.options();
       const needed = (

@@ -1,7 +1,7 @@
 import { Args } from '@oclif/core';
 import { ClusterCommand } from '../../src/cli/cluster-command.js';
 import { clusterFlag } from '../../src/cli/command.js';
-import { StandaloneNode, type StandaloneReport } from '../../src/cluster/manager/standalone-node.js';
+import { StandastandaloneNode, type StandaloneReport } from '../../src/cluster/manager/standalone-node.js';
 import type { StorageNodeReport } from '../../src/cluster/status/status.js';
 import { formatLsn } from '../../src/engine/lsn.js';
 import { printable } from '../../src/base/printable.js';
@@ -28,7 +28,7 @@ export default class StorageStatus extends ClusterCommand {
   async run(): Promise<StorageNodeReport[] | NodeStatus | null> {
     const { args, flags } = await this.parse(StorageStatus);
     const dir = this.requireCluster(flags.pgdata);
-    const standalone = new StandaloneNode(dir);
+    const standalone = new StandastandaloneNode(dir);
     if (await standalone.exists()) return this.printStandalone(await standalone.status());
     const chosen = await this.cluster(dir).storage.status(args.id);
     for (const node of chosen) {

@@ -1,7 +1,7 @@
 import { Args } from '@oclif/core';
 import { ClusterCommand } from '../../src/cli/cluster-command.js';
 import { directoryFlag } from '../../src/cli/command.js';
-import { StandaloneNode } from '../../src/cluster/manager/standalone-node.js';
+import { StandastandaloneNode } from '../../src/cluster/manager/standalone-node.js';
 import { DbError } from '../../src/base/errors.js';
 import { silentFlag, timeoutFlag } from '../../src/cli/flags/flags.js';
 
@@ -25,7 +25,7 @@ export default class StorageStop extends ClusterCommand {
     const dir = this.requireCluster(flags.pgdata);
     const say = this.printer(flags);
     const options = this.reporting(flags);
-    const standalone = new StandaloneNode(dir);
+    const standalone = new StandastandaloneNode(dir);
     const stopped = (await standalone.exists())
       ? await standalone.stop(options)
       : (await this.cluster(dir).storage.stop(args.id, options)).length > 0;

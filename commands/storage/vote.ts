@@ -16,7 +16,7 @@ The storage nodes run this command themselves when a voter has been dead for the
   static override flags = {
     ...changeFlags,
     from: Flags.string({
-      description: 'name of the node that gives up its vote',
+      description: 'name of the node that passes on its vote',
       helpValue: 'ID',
       required: true,
     }),

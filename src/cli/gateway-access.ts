@@ -8,7 +8,7 @@ import { TrackedBranch } from '../cluster/branches/registry/tracked-branch.js';
 import { KnownBranches } from '../cluster/branches/registry/known-branches.js';
 import { Cluster } from '../cluster/records/cluster.js';
 import { branchDirectory, clusterLayout } from '../cluster/directory/layout.js';
-import { isLoneNode, readLoneNode } from '../cluster/members/standalone-node.js';
+import { isStandastandaloneNode, readStandastandaloneNode } from '../cluster/members/standalone-node.js';
 import { toolAccess } from '../cluster/tls/access.js';
 import { activatorSocketPath, certificateCopyPath } from '../compute/dirs.js';
 import { DbError, isDbError } from '../base/errors.js';
@@ -29,8 +29,8 @@ export interface GivenVolume {
 
 /** Throws CLUSTER_MISSING, CLUSTER_NODE, USAGE_SECRET, USAGE_TLS. */
 export function accessByDirectory(dir: string): VolumeAccess {
-  if (isLoneNode(dir)) {
-    const { volumeId, secretFile, tls, advertise, join } = readLoneNode(dir);
+  if (isStandastandaloneNode(dir)) {
+    const { volumeId, secretFile, tls, advertise, join } = readStandastandaloneNode(dir);
     return {
       volumeId,
       secret: loadSecret(secretFile),
@@ -61,7 +61,7 @@ export function accessByDirectory(dir: string): VolumeAccess {
 
 /** The branches of the cluster in `dir`. Throws CLUSTER_MISSING, USAGE_GATEWAY. */
 export function branchesByDirectory(dir: string, say: (line: string) => void): BranchSource {
-  if (isLoneNode(dir) || Cluster.use(dir, ({ manifest }) => manifest.volume.isBranch))
+  if (isStandastandaloneNode(dir) || Cluster.use(dir, ({ manifest }) => manifest.volume.isBranch))
     throw new DbError(
       'USAGE_GATEWAY',
       '--branches needs the directory of a cluster, which lists its branches',

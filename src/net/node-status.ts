@@ -57,7 +57,7 @@ export interface NodeStatus {
     freeBytes: number | null;
     reserveBytes: number;
     problem: string | null;
-    /** History that it has given up has yet to be removed, which will free space. */
+    /** History that it has trimmed has yet to be removed, which will free space. */
     isRemovingHistory?: boolean;
     /** The size of the disk that has its pages. Absent without a placement. */
     totalBytes?: number;
@@ -328,7 +328,7 @@ export interface HistoryKept {
   since: number;
   /** Bytes of WAL written since then. Page versions take about as much space again. */
   bytes: number;
-  /** When the node last gave up history for lack of space, in milliseconds since 1970. Absent if the window is whole. */
+  /** When the node last trimmed history for lack of space, in milliseconds since 1970. Absent if the window is whole. */
   shortenedAtMs?: number | undefined;
 }
 

@@ -40,7 +40,7 @@ export interface LastScrub {
   readonly comparedLsn: Lsn;
 }
 
-/** History before `lsn` was given up for lack of disk space. */
+/** History before `lsn` was trimmed for lack of disk space. */
 export interface Shortened {
   readonly lsn: Lsn;
   /** In milliseconds since 1970. */
@@ -233,13 +233,13 @@ export class Identity {
    * True if the pages were discarded as damaged while WAL and promises are intact. Their absence is then no
    * sign of amnesia.
    */
-  get pagesGivenUp(): boolean {
+  get arePagesDiscarded(): boolean {
     return this.get.get('pagesGivenUp') !== undefined;
   }
 
   /** Durable on return. */
-  recordPagesGivenUp(givenUp: boolean): void {
-    if (givenUp) this.write('pagesGivenUp', true);
+  recordPagesDiscarded(areDiscarded: boolean): void {
+    if (areDiscarded) this.write('pagesGivenUp', true);
     else this.remove('pagesGivenUp');
   }
 

@@ -30,7 +30,7 @@ describe('invalid input to a command', function () {
     results = runCases(usage);
   });
 
-  const loneNode = (flags: Record<string, string>): string[] => {
+  const standaloneNode = (flags: Record<string, string>): string[] => {
     const all = {
       '--node': '4',
       '--join': '127.0.0.1:1',
@@ -351,18 +351,18 @@ describe('invalid input to a command', function () {
       says: /--join needs --listen/,
     }),
     'a node alone with a secret that is not there': () => ({
-      args: loneNode({ '-D': fresh() }),
+      args: standaloneNode({ '-D': fresh() }),
       status: 1,
       says: /could not read the cluster secret ".*none": No such file or directory/,
     }),
     'a node alone that joins no address': () => ({
-      args: loneNode({ '-D': fresh(), '--join': 'zz' }),
+      args: standaloneNode({ '-D': fresh(), '--join': 'zz' }),
       status: 1,
       says: /invalid address "zz"/,
       hint: /HOST:PORT/,
     }),
     'a node alone in a directory with other files': () => ({
-      args: loneNode({ '-D': at('full') }),
+      args: standaloneNode({ '-D': at('full') }),
       status: 1,
       says: /full" exists but is not empty/,
     }),

@@ -164,7 +164,7 @@ describe('e2e: a cluster on one small disk', function () {
     assert.deepEqual([history!.lsn, history!.shortenedAt], [before.lsn, undefined]);
   });
 
-  it('gives up history when another program keeps the space, and continues', async () => {
+  it('trims history when another program keeps the space, and continues', async () => {
     await rewrite(15);
     fill('bytes');
     const large = path.join(others, 'large');
@@ -176,7 +176,7 @@ describe('e2e: a cluster on one small disk', function () {
     assert.ok((await clusterStatus(home)).storage.some(({ history }) => history?.shortenedAt));
   });
 
-  it('gives up the oldest history, that of a closed branch too, and keeps committing', async () => {
+  it('trims the oldest history, that of a closed branch too, and keeps committing', async () => {
     const [{ at }] = (await sql('select pg_current_wal_lsn() as at')) as [{ at: string }];
     await run('branch', 'create', 'old');
     const branched = rounds;
@@ -192,7 +192,7 @@ describe('e2e: a cluster on one small disk', function () {
       /history was shortened for lack of disk space on storage nodes 1, 2, 3/,
     );
     const refused = await aurora(['branch', 'create', 'gone', '--parent', `main@${at}`, '-D', home]);
-    assert.match(refused.stderr, /given up for lack of disk space/);
+    assert.match(refused.stderr, /trimmed for lack of disk space/);
     const read = await run('psql', '--branch', 'old', '-Atc', 'select distinct round from item');
     assert.equal(read.trim(), String(branched + 10));
     assert.match(await run('status', '--branch', 'old'), /history was shortened/);

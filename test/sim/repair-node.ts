@@ -44,7 +44,7 @@ export interface Disk {
   /** Garbage collection has given up the WAL before it. */
   neededFrom: Lsn;
   hasLostPageFile: boolean;
-  arePagesGivenUp: boolean;
+  arePagesDiscarded: boolean;
 }
 
 export type Status = Copy & { voter: boolean; commitLsn: Lsn; promisedEpoch: number; promisedWriter: string };
@@ -78,7 +78,7 @@ export class SimNode {
   ) {
     this.appliedLsn = disk.flushedLsn;
     this.arePagesDamaged = disk.hasLostPageFile;
-    const hasNoPages = disk.flushedLsn === 0 && !disk.arePagesGivenUp;
+    const hasNoPages = disk.flushedLsn === 0 && !disk.arePagesDiscarded;
     const record = disk.identity && {
       ...disk.identity,
       amnesia: disk.identity.amnesia || hasNoPages || log.hasLostEnd,
@@ -251,12 +251,12 @@ export class SimNode {
       return this.logService.rebase(lsn(Math.max(segmentAt(at), log.startLsn)), log.durableHistory);
     }
     if (this.appliedLsn > 0 || this.log.startLsn > at) return;
-    this.write({ flushedLsn: at, arePagesGivenUp: false });
+    this.write({ flushedLsn: at, arePagesDiscarded: false });
     [this.appliedLsn, this.arePagesDamaged] = [at, false];
   }
 
   private discardPages(): void {
-    this.write({ arePagesGivenUp: true });
+    this.write({ arePagesDiscarded: true });
     this.write({ flushedLsn: lsn(0), hasLostPageFile: false });
     this.appliedLsn = lsn(0);
   }

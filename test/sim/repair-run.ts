@@ -81,7 +81,7 @@ const LOSSES: Readonly<Record<string, Loss>> = {
   'the newest WAL file': { files: (logs) => logs.slice(-1), costsPromises: true },
   'the whole WAL': { files: (logs, others) => [...logs, ...others], costsPromises: true },
   'a file of the pages': { disk: { hasLostPageFile: true } },
-  'unopenable pages': { disk: { ...NO_PAGES, arePagesGivenUp: true } },
+  'unopenable pages': { disk: { ...NO_PAGES, arePagesDiscarded: true } },
   'all pages': { disk: NO_PAGES, costsPromises: true },
   'the identity': { disk: { identity: null }, costsPromises: true },
   'the disk': {
@@ -118,7 +118,7 @@ class Run {
         flushedLsn: START,
         neededFrom: START,
         hasLostPageFile: false,
-        arePagesGivenUp: false,
+        arePagesDiscarded: false,
       });
       await this.start(id, FIRST);
     }

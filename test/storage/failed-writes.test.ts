@@ -102,7 +102,7 @@ describe('storage: a node whose writes fail', function () {
         for (const nodeId of IDS) {
           const dir = rig.dir(nodeId);
           const identity = Identity.open(dir, { nodeId, volumeId: rig.volume.volumeId })!;
-          identity.recordPagesGivenUp(true);
+          identity.recordPagesDiscarded(true);
           identity.close();
           if (nodeId !== VICTIM) lose(dir, PAGES_DIRECTORY);
           else renameSync(path.join(dir, PAGES_DIRECTORY), path.join(dir, DAMAGED_PAGES_DIRECTORY));

@@ -1,4 +1,4 @@
-/** Which history a node gives up for disk space, when, and how much. e2e/small-disk shows that the space comes back. */
+/** Which history a node trims for disk space, when, and how much. e2e/small-disk shows that the space comes back. */
 import assert from 'node:assert/strict';
 import { pino } from 'pino';
 import {
@@ -28,7 +28,7 @@ describe('a node that is short of disk space', () => {
         disk: { pagesBytes: 0 },
         spare: { since: fake.since, bytes: fake.mib * MIB },
         measured: async () => undefined,
-        giveUp(bytes: number) {
+        trim(bytes: number) {
           const given = Math.min(bytes, fake.mib * MIB);
           fake.mib -= given / MIB;
           return given;
@@ -78,7 +78,7 @@ describe('a node that is short of disk space', () => {
     trimmer = new HistoryTrimmer(parts as unknown as TrimmerParts, pino({ level: 'silent' }));
   });
 
-  it('gives up nothing while there is space, or while nothing is written', async () => {
+  it('trims nothing while there is space, or while nothing is written', async () => {
     await after(1000, 50);
     disk.usableBytes = 100 * MIB;
     await after(10 * PATIENCE_MS);
@@ -86,7 +86,7 @@ describe('a node that is short of disk space', () => {
     assert.deepEqual([...left(), all.closed.openings], [30, 100, 0]);
   });
 
-  it('gives up the oldest first, in proportion to its writes, and no more than it lacks', async () => {
+  it('trims the oldest first, in proportion to its writes, and no more than it lacks', async () => {
     disk.usableBytes = 100 * MIB;
     await after(1000, 5);
     assert.deepEqual(left(), [10, 100]);
@@ -95,7 +95,7 @@ describe('a node that is short of disk space', () => {
     assert.deepEqual([...left(), all.tiny.openings], [0, 95, 0]);
   });
 
-  it('waits a moment when the disk is suddenly full, and then gives up what lets it continue', async () => {
+  it('waits a moment when the disk is suddenly full, and then trims what lets it continue', async () => {
     Object.assign(disk, { full: true, usableBytes: 40 * MIB });
     await after(0);
     await after(PATIENCE_MS - 1);
@@ -112,7 +112,7 @@ describe('a node that is short of disk space', () => {
     assert.deepEqual(left(), [10, 10]);
   });
 
-  it('gives up the last of its history, however little, when its own WAL has filled the disk', async () => {
+  it('trims the last of its history, however little, when its own WAL has filled the disk', async () => {
     [all.closed.mib, all.main.mib] = [0, 9];
     disk.usableBytes = 100 * MIB;
     await after(1000, 1);

@@ -100,7 +100,7 @@ describe('old WAL of a storage node', function () {
       { timeMs: 1, leaseMs: 1, bytes: RETAINED, peerMs: PEER_MS },
       pino({ level: 'silent' }),
     );
-    assert.equal(await keptFrom(retention), 0, 'no history was given up');
+    assert.equal(await keptFrom(retention), 0, 'no history was trimmed');
     pages.raiseHorizon(lsn(START + 3.5 * MIB));
     about(await keptFrom(retention), 3);
     peers = [peer('a', log.endLsn), peer('b', lsn(START + 5 * MIB))];
@@ -255,7 +255,7 @@ describe('old WAL of a storage node', function () {
     assert.ok(service.counters.versionsRemoved >= blocks, `${service.counters.versionsRemoved} removed`);
   });
 
-  it('is given up for disk space up to the oldest lease, also for an absent peer, and the window grows back', async () => {
+  it('is trimmed for disk space up to the oldest lease, also for an absent peer, and the window grows back', async () => {
     const retention = { timeMs: 3_600_000, bytes: 100 * MIB, leaseMs: 1000, peerMs: PEER_MS };
     let isHeld = true;
     const limits = { isHeld: () => isHeld, isShort: () => true, pace: new Pace(), leasesLostMs: -Infinity };
@@ -270,13 +270,13 @@ describe('old WAL of a storage node', function () {
     const leased = lsn(START + 6 * MIB);
     service.lease({ name: 'compute', lsn: leased }, false);
     try {
-      assert.equal(service.giveUp(3 * MIB), 3 * MIB);
+      assert.equal(service.trim(3 * MIB), 3 * MIB);
       await eventually('its pages await the pass', () => service.uncollectedBytes === 3 * MIB);
       isHeld = false;
       await service.passed();
       assert.equal(service.uncollectedBytes, 0);
       about((log.startLsn - START) / MIB, 3);
-      service.giveUp(100 * MIB);
+      service.trim(100 * MIB);
       await service.passed();
       assert.deepEqual([pages.horizon, service.spare.bytes], [leased, 0]);
       assert.notEqual(service.shortenedAtMs, null);

@@ -327,7 +327,7 @@ describe('storage: the rebuild', function () {
         for (const id of ids) {
           const { dir } = volume.node(id);
           const identity = Identity.open(dir, { nodeId: id, volumeId: volume.config(id).volumeId! })!;
-          identity.recordPagesGivenUp(true);
+          identity.recordPagesDiscarded(true);
           identity.close();
           await fs.rename(path.join(dir, 'pages'), path.join(dir, 'pages.damaged'));
         }

@@ -6,18 +6,18 @@ import path from 'node:path';
 import type { NodeStatus } from '../../net/node-status.js';
 import type { PoolSettings } from '../../storage/config.js';
 import type { WantedPool } from '../records/pool-settings.js';
-import type { LoneNode } from '../members/standalone-node.js';
+import type { StandaloneConfig } from '../members/standalone-node.js';
 import { begin, type OperationOptions, type Scope } from './operation.js';
 import type { NodeStartOptions } from './storage.js';
 
 const implementation = () => import('../members/standalone-node.js');
 
-export interface StandaloneReport extends Pick<LoneNode, 'nodeId' | 'advertise'> {
+export interface StandaloneReport extends Pick<StandaloneConfig, 'nodeId' | 'advertise'> {
   /** Null if the node is not running. */
   readonly status: NodeStatus | null;
 }
 
-export class StandaloneNode {
+export class StandastandaloneNode {
   private readonly scope: Scope;
 
   constructor(directory: string, { handleSignals = false }: Partial<Pick<Scope, 'handleSignals'>> = {}) {
@@ -26,20 +26,26 @@ export class StandaloneNode {
 
   /** Whether the directory belongs to a standalone node. */
   async exists(): Promise<boolean> {
-    return (await implementation()).isLoneNode(this.scope.root);
+    return (await implementation()).isStandastandaloneNode(this.scope.root);
   }
 
   /** The options of its last start; undefined if there is no such node. Throws CLUSTER_NODE. */
-  async options(): Promise<LoneNode | undefined> {
-    return (await this.exists()) ? (await implementation()).readLoneNode(this.scope.root) : undefined;
+  async options(): Promise<StandaloneConfig | undefined> {
+    return (await this.exists())
+      ? (await implementation()).readStandastandaloneNode(this.scope.root)
+      : undefined;
   }
 
   /**
    * Creates the node, or changes its addresses, and starts it. If a new node fails to start or the call is
    * cancelled, its files are removed. Throws USAGE_ADDRESS, USAGE_DIR, CLUSTER_NODE, CLUSTER_RUNNING.
    */
-  async join(node: LoneNode, options: NodeStartOptions = {}): Promise<{ pid: number }> {
-    return (await implementation()).joinLoneNode(begin(this.scope, options), node, options.walDir);
+  async join(node: StandaloneConfig, options: NodeStartOptions = {}): Promise<{ pid: number }> {
+    return (await implementation()).joinStandastandaloneNode(
+      begin(this.scope, options),
+      node,
+      options.walDir,
+    );
   }
 
   /** Waits a few seconds for a member to answer the node. Returns false if none has; the node keeps trying. */
@@ -49,12 +55,12 @@ export class StandaloneNode {
 
   /** Throws CLUSTER_RUNNING. */
   async start(options: NodeStartOptions = {}): Promise<{ pid: number }> {
-    return (await implementation()).startLoneNode(begin(this.scope, options), options.walDir);
+    return (await implementation()).startStandastandaloneNode(begin(this.scope, options), options.walDir);
   }
 
   /** Returns false if the node was not running. Throws CLUSTER_TIMEOUT. */
   async stop(options: OperationOptions = {}): Promise<boolean> {
-    return (await implementation()).stopLoneNode(begin(this.scope, options));
+    return (await implementation()).stopStandastandaloneNode(begin(this.scope, options));
   }
 
   /** Sets the page pool for the next start. Throws USAGE_CONFIG. */
@@ -63,8 +69,8 @@ export class StandaloneNode {
   }
 
   async status(): Promise<StandaloneReport> {
-    const { loneNodeStatus, readLoneNode } = await implementation();
-    const { nodeId, advertise } = readLoneNode(this.scope.root);
-    return { nodeId, advertise, status: await loneNodeStatus(this.scope.root) };
+    const { standaloneNodeStatus, readStandastandaloneNode } = await implementation();
+    const { nodeId, advertise } = readStandastandaloneNode(this.scope.root);
+    return { nodeId, advertise, status: await standaloneNodeStatus(this.scope.root) };
   }
 }

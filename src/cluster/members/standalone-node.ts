@@ -36,7 +36,7 @@ const JOIN_POLL_MS = 100;
 const PARTS = ['node', '.node.wal-dir', 'log', 'run', 'node.json', 'node.json.new'];
 
 /** The contents of node.json; with the directory added, also the daemon's configuration. */
-export interface LoneNode {
+export interface StandaloneConfig {
   readonly volumeId: string;
   readonly nodeId: string;
   readonly host: string;
@@ -50,19 +50,19 @@ export interface LoneNode {
 
 const fileOf = (dir: string): string => path.join(dir, 'node.json');
 const runDirOf = (dir: string): string => path.join(dir, 'run');
-const nodeAt = (dir: string, { nodeId, volumeId }: LoneNode): NodeAt => ({
+const nodeAt = (dir: string, { nodeId, volumeId }: StandaloneConfig): NodeAt => ({
   dir: path.join(dir, 'node'),
   nodeId,
   volumeId,
 });
 
 /** Whether this is the directory of such a node. */
-export function isLoneNode(dir: string): boolean {
+export function isStandastandaloneNode(dir: string): boolean {
   return existsSync(fileOf(dir));
 }
 
 /** Throws CLUSTER_NODE when it cannot be read. */
-export function readLoneNode(dir: string): LoneNode {
+export function readStandastandaloneNode(dir: string): StandaloneConfig {
   try {
     const schema = withFields({ volumeId: TEXT, nodeId: TEXT, port: whole(0), secretFile: TEXT });
     return parseStored(readFileSync(fileOf(dir), 'utf8'), schema, () => new Error('it is damaged'));
@@ -74,24 +74,24 @@ export function readLoneNode(dir: string): LoneNode {
 /**
  * Creates a node's directory, or updates the addresses in an existing one, and starts the node. If a new node
  * fails to start or is interrupted, its files are removed. Throws USAGE_ADDRESS, USAGE_DIR, CLUSTER_NODE for
- * another node's directory, INTERRUPTED, and what startLoneNode throws.
+ * another node's directory, INTERRUPTED, and what startStandastandaloneNode throws.
  */
-export async function joinLoneNode(
+export async function joinStandastandaloneNode(
   operation: Operation,
-  node: LoneNode,
+  node: StandaloneConfig,
   walDir?: string,
 ): Promise<{ pid: number }> {
   const { root: dir, timeoutMs, cancellation } = operation;
-  const isNew = !isLoneNode(dir);
+  const isNew = !isStandastandaloneNode(dir);
   // After the loss of its directory a node finds its former WAL there, which a failed start must not delete.
   const hadWal = walDir !== undefined && existsSync(path.join(walDir, node.nodeId, LOG_DIRECTORY));
-  const made = prepareLoneNode(dir, node);
+  const made = prepareStandastandaloneNode(dir, node);
   const name = storageDaemonName(node.nodeId);
   using interrupt = new Interrupt(() => {
     signalTo(runningProcess(runDirOf(dir), name), 'SIGTERM');
   }, cancellation);
   try {
-    const started = await startLoneNode(operation, walDir);
+    const started = await startStandastandaloneNode(operation, walDir);
     interrupt.check();
     return started;
   } catch (err) {
@@ -110,21 +110,21 @@ export async function joinLoneNode(
 export async function hasJoined(dir: string): Promise<boolean> {
   let status: NodeStatus | null = null;
   const isDecided = async (): Promise<boolean> =>
-    (status = await loneNodeStatus(dir))?.membership.configuration !== null;
+    (status = await standaloneNodeStatus(dir))?.membership.configuration !== null;
   return (await pollUntil(isDecided, JOIN_MS, JOIN_POLL_MS)) && status !== null;
 }
 
 /** Returns the directories that it made, the outermost first. */
-function prepareLoneNode(dir: string, node: LoneNode): string[] {
+function prepareStandastandaloneNode(dir: string, node: StandaloneConfig): string[] {
   for (const address of [`${node.host}:${node.port}`, node.advertise, ...node.join])
     if (!endpointOf(address))
       throw new DbError('USAGE_ADDRESS', `invalid address "${address}"`, { hint: 'Write it as HOST:PORT.' });
-  if (isLoneNode(dir)) {
-    const { volumeId, nodeId } = readLoneNode(dir);
+  if (isStandastandaloneNode(dir)) {
+    const { volumeId, nodeId } = readStandastandaloneNode(dir);
     if (volumeId !== node.volumeId || nodeId !== node.nodeId)
       throw new DbError('CLUSTER_NODE', `"${dir}" belongs to storage node ${nodeId} of volume ${volumeId}`);
   }
-  if (!isLoneNode(dir) && existsSync(dir) && readdirSync(dir).length > 0)
+  if (!isStandastandaloneNode(dir) && existsSync(dir) && readdirSync(dir).length > 0)
     throw new DbError('USAGE_DIR', `directory "${dir}" exists but is not empty`, {
       hint: 'Give the node a directory of its own. The files in it do not belong to a storage node.',
     });
@@ -137,11 +137,11 @@ function prepareLoneNode(dir: string, node: LoneNode): string[] {
 }
 
 /** With `walDir`, the node's WAL is moved there first. Throws the node's error, USAGE_WAL_DIR, CLUSTER_RUNNING. */
-export async function startLoneNode(
+export async function startStandastandaloneNode(
   { root: dir, timeoutMs }: Operation,
   walDir?: string,
 ): Promise<{ pid: number }> {
-  const node = readLoneNode(dir);
+  const node = readStandastandaloneNode(dir);
   const name = storageDaemonName(node.nodeId);
   const runDir = runDirOf(dir);
   const pid = runningPid(runDir, name);
@@ -156,8 +156,8 @@ export async function startLoneNode(
 }
 
 /** Returns false if the node was not running. Throws CLUSTER_TIMEOUT. */
-export async function stopLoneNode({ root: dir, timeoutMs, warn }: Operation): Promise<boolean> {
-  const node = readLoneNode(dir);
+export async function stopStandastandaloneNode({ root: dir, timeoutMs, warn }: Operation): Promise<boolean> {
+  const node = readStandastandaloneNode(dir);
   const { nodeId } = node;
   const name = storageDaemonName(nodeId);
   if (!isStorageActive({ run: runDirOf(dir) }, nodeId)) return false;
@@ -168,8 +168,8 @@ export async function stopLoneNode({ root: dir, timeoutMs, warn }: Operation): P
 }
 
 /** Returns the node's status; null when it does not run. Throws NET_*. */
-export async function loneNodeStatus(dir: string): Promise<NodeStatus | null> {
-  const node = readLoneNode(dir);
+export async function standaloneNodeStatus(dir: string): Promise<NodeStatus | null> {
+  const node = readStandastandaloneNode(dir);
   if (runningPid(runDirOf(dir), storageDaemonName(node.nodeId)) === null) return null;
   using client = await StorageClient.connect(node, {
     secret: loadSecret(node.secretFile),

@@ -182,7 +182,7 @@ function computeFiles(places: readonly Place[]): string {
   return [...dirs].map((dir) => `${shellWord(dir)}/term-*`).join(' ');
 }
 
-/** Nodes give up the WAL of the history, of slots and of peers by themselves. */
+/** Nodes trim the WAL of the history, of slots and of peers by themselves. */
 function walHint(holder: WalHolder, where: string): string | undefined {
   if (holder === 'leases')
     return `Stop the compute or command that holds the oldest lease: aurora inspect leases ${where}`;

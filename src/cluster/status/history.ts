@@ -10,7 +10,7 @@ export interface HistoryReport {
   lsn: string;
   /** Log written since then. Versions of pages take about as much again. */
   bytes: number;
-  /** When history was last given up for lack of disk space, in ISO 8601. Absent while the window is whole. */
+  /** When history was last trimmed for lack of disk space, in ISO 8601. Absent while the window is whole. */
   shortenedAt?: string;
 }
 

@@ -335,7 +335,7 @@ function formerPrimary({ name, timeline }: Primary, cause: DbError): DbError {
     `${name} is a former primary, on timeline ${timeline}: ${cause.message}`,
     {
       reaction: 'usage',
-      hint: 'Following continues when its successor answers. Only if that is given up, return to the last common point: "aurora follow start URL --rewind".',
+      hint: 'Following continues when its successor answers. Only if that successor is lost for good, return to the last common point: "aurora follow start URL --rewind".',
       cause,
     },
   );

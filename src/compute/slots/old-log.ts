@@ -74,7 +74,7 @@ export class OldLog {
    * Removes the local segments before `to` that storage keeps for the slots, whose first segments begin at `needed`.
    * Returns the LSN before which slots cannot be served any more; 0: all can.
    */
-  async giveUp(needed: readonly Lsn[], to: Lsn): Promise<Lsn> {
+  async trim(needed: readonly Lsn[], to: Lsn): Promise<Lsn> {
     const { dataDir, links, segmentSize, writer } = this.options;
     const from = Math.min(...needed);
     const end = Math.min(to, writer.commitLsn);

@@ -1,6 +1,6 @@
 /**
  * Polls PostgreSQL for the state of its replication slots, for status and metrics, and removes the WAL that
- * they hold from the local disk. Invalidates those whose WAL storage has given up.
+ * they hold from the local disk. Invalidates those whose WAL storage has trimmed.
  */
 import type { Logger } from 'pino';
 import { errorMessage } from '../../base/errors.js';
@@ -154,7 +154,7 @@ export class SlotWatch {
     const { keeper, oldLog, segmentSize } = stored;
     const needed = row.positions.map(Number).map((at) => lsn(at - (at % segmentSize)));
     if (needed.length === 0) return;
-    keeper.slotsFrom = await oldLog.giveUp(needed, lsn(Math.max(0, Number(row.spare))));
+    keeper.slotsFrom = await oldLog.trim(needed, lsn(Math.max(0, Number(row.spare))));
     if (keeper.slotsFrom === INVALID_LSN) return;
     // Until it is invalidated, such a slot would keep all new WAL on this disk, and dead rows too.
     log.error(

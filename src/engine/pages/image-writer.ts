@@ -5,7 +5,7 @@
  */
 import { BLCKSZ } from '../page/constants.js';
 import { ChangeList } from './rows/changes.js';
-import type { CoalesceQueue, DuePage } from './writing/image-queue.js';
+import type { ImageQueue, DuePage } from './writing/image-queue.js';
 import { oldestVisible } from './versions/forks.js';
 import { Kind, OLDEST, PageVersionKey, REL_PREFIX, SlruVersionKey, type VersionedKey } from './rows/keys.js';
 import type { BuiltPage, BulkRead } from './versions/origin.js';
@@ -25,7 +25,7 @@ const encoded = Buffer.alloc(BLCKSZ);
  */
 export function coalesce(
   store: PageStore,
-  queue: CoalesceQueue,
+  queue: ImageQueue,
   batch: RocksBatch,
 
   pages: readonly DuePage[],
@@ -50,7 +50,7 @@ export function coalesce(
 /** Lists the page for garbage collection, which removes its former chain. Returns the LSN of the image; 0: none. */
 function coalescePage(
   store: PageStore,
-  queue: CoalesceQueue,
+  queue: ImageQueue,
   batch: RocksBatch,
   due: Extract<DuePage, { kind: 'page' }>,
 ): number {
@@ -80,7 +80,7 @@ function coalescePage(
 
 function coalesceSlru(
   store: PageStore,
-  queue: CoalesceQueue,
+  queue: ImageQueue,
   batch: RocksBatch,
 
   due: Extract<DuePage, { kind: 'slru' }>,

@@ -26,7 +26,7 @@ import { Memory } from '../wal/memory.js';
 import type { RecordSequence, WalStreamDecoder } from '../wal/stream.js';
 import { Rmgr, type WalRecord } from '../wal/types.js';
 import { BatchBytes } from './versions/pending-versions.js';
-import { CoalesceQueue, type DuePage } from './writing/image-queue.js';
+import { ImageQueue, type DuePage } from './writing/image-queue.js';
 import { coalesce } from './image-writer.js';
 import { EffectWriter } from './writing/effect-writer.js';
 import { LongRecord, mayBeLong } from './writing/long-record.js';
@@ -91,7 +91,7 @@ export class Ingester {
    * object.
    */
   private readonly images: RocksBatch;
-  private readonly queue: CoalesceQueue;
+  private readonly queue: ImageQueue;
   private readonly pages: PageWriter;
   private readonly plain = new PlainRecord();
   private readonly effects: EffectWriter;
@@ -126,7 +126,7 @@ export class Ingester {
     this.check = options.check ?? null;
     this.batch = store.parts.db.batch();
     this.images = store.parts.db.batch();
-    this.queue = new CoalesceQueue(store.imageRules, store.parts.redo);
+    this.queue = new ImageQueue(store.imageRules, store.parts.redo);
     this.pages = new PageWriter(store.parts, this.batch, this.queue, this.bytes);
     this.effects = new EffectWriter(store.parts, this.batch, this.pages);
     this.lastRecordLsn = store.lastRecordLsn;

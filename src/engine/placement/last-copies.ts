@@ -1,5 +1,5 @@
 /**
- * When a storage node may give up the pages of a volume, in order to be rebuilt. Its peers can supply the common
+ * When a storage node may discard the pages of a volume, in order to be rebuilt. Its peers can supply the common
  * part, but a group only if one of them holds it.
  *
  * A node reports that it needs a rebuild before it asks its peers, and relies on direct answers. So of several
@@ -76,8 +76,8 @@ export interface FailedFill {
  * Says what may help, if only damaged peers hold the group; the better remedy comes first.
  *
  * - `rebuild`: a holder does not reach the LSN of the fill (see groupsOfDamagedOnly).
- * - `take back`: the node may have given up its own damaged pages for a holder that had yet to find its damage. Once they
- *   are back, another node can copy from both. With enough damaged holders the node would only give them up again.
+ * - `take back`: the node may have discarded its own damaged pages for a holder that had yet to find its damage. Once they
+ *   are back, another node can copy from both. With enough damaged holders the node would only discard them again.
  */
 export function remediesFor(
   { group, lsn, isUnreadable }: FailedFill,

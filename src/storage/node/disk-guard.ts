@@ -21,7 +21,7 @@ const IDLE_INTERVALS = 10;
 export const RESUME_RESERVES = 1.25;
 
 /**
- * History that was given up frees its pages only after garbage collection and a compaction, which needs room itself. So
+ * History that was trimmed frees its pages only after garbage collection and a compaction, which needs room itself. So
  * that new WAL does not take that room, the reserve grows by this many times the WAL of such history, up to a limit.
  */
 const UNCOLLECTED = { factor: 4, reservesMax: 2 };
@@ -47,7 +47,7 @@ export class DiskGuard implements Disk {
   writtenBytes = 0;
   /** Called after each measurement. */
   onChecked: () => void = () => undefined;
-  /** The history that was given up for space, and whose pages are still there, in bytes of WAL. */
+  /** The history that was trimmed for space, and whose pages are still there, in bytes of WAL. */
   uncollectedBytes: () => number = () => 0;
   /** What that history added to the reserve at the last check. */
   roomBytes = 0;
@@ -89,7 +89,7 @@ export class DiskGuard implements Disk {
     return isRefused && !this.lacksInodes ? 0 : (this.freeBytes ?? Infinity);
   }
 
-  /** With more free space than a full disk has, the cause is a quota, of which nothing is known. */
+  /** Whether a full disk still has part of its reserve. If writes fail although much space is free, a quota is exhausted, and its reserve is unknown. */
   get hasReserve(): boolean {
     const share = (this.freeBytes ?? 0) / this.config.reserveBytes;
     return share >= 1 / 4 && share < RESUME_RESERVES && !this.lacksInodes;

@@ -1,7 +1,7 @@
 /**
  * GET /invitation/ID, the only request of a host without a certificate. The answer is sealed.
  *
- * Several nodes hold an invitation, so that a token outlives one of them, and each gives its copy up once. A node that
+ * Several nodes hold an invitation, so that a token outlives one of them, and each hands over its copy once. A node that
  * is asked first collects the others' copies, and answers only if it has got a majority, which no second request can.
  */
 import { createHash } from 'node:crypto';

@@ -1,6 +1,6 @@
 /**
  * Invitations to new hosts, left by `aurora token create`: sealed for the holder of the token, in memory
- * only, each given up once. A restarted node has none, but the token's other nodes do (guests.ts).
+ * only, each handed over once. A restarted node has none, but the token's other nodes do (guests.ts).
  */
 import { DbError } from '../../base/errors.js';
 import type { PeerConfig } from '../config.js';

@@ -125,7 +125,7 @@ export async function openStores(
       );
       opened = log;
       // Pages prove nothing while they are known to be absent.
-      const noPages = pages.appliedLsn === 0 && !identity.pagesGivenUp;
+      const noPages = pages.appliedLsn === 0 && !identity.arePagesDiscarded;
       const known = lsn(Math.max(identity.commitLsn, pages.appliedLsn));
       const acceptor = Acceptor.recover(
         { ...record, amnesia: record.amnesia || noPages || log.hasLostEnd },
@@ -201,7 +201,7 @@ async function openPages(
       `the pages of this node are damaged, and are rebuilt from its peers: ${err.message}`,
     );
     const identity = Identity.open(dir, { nodeId, volumeId });
-    identity?.recordPagesGivenUp(true);
+    identity?.recordPagesDiscarded(true);
     identity?.close();
     const aside = path.join(dir, DAMAGED_PAGES_DIRECTORY);
     rmSync(aside, { recursive: true, force: true });

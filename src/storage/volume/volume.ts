@@ -327,7 +327,7 @@ export class Volume {
         holders,
         nextRepair: () => this.repairer.next.action,
         onLogReady: () => this.catchUp.wake(),
-        recordPagesGivenUp: (givenUp) => identity.recordPagesGivenUp(givenUp),
+        recordPagesDiscarded: (areDiscarded) => identity.recordPagesDiscarded(areDiscarded),
         sharedParent: () => sharedParent?.() ?? null,
         asideDirectory: path.join(config.dir, DAMAGED_PAGES_DIRECTORY),
         isFull: this.isFull,

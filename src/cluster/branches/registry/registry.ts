@@ -172,7 +172,7 @@ export class BranchRegistry {
   getReady(name: string): Branch {
     const branch = this.get(name);
     if (branch.state === 'ready') return branch;
-    throw new DbError('BRANCH_UNFINISHED', `branch "${name}" was not made or deleted to its end`, {
+    throw new DbError('BRANCH_UNFINISHED', `the creation or deletion of branch "${name}" has not finished`, {
       hint: `Unless a command is still at work on it, remove its remains with: aurora branch delete ${shellWord(name)}`,
     });
   }

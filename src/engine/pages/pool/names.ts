@@ -27,7 +27,7 @@ export interface Pool {
   readonly checked: Pick<PoolCheck, 'differs'> | null;
   /** Told how many pages were written. */
   added(pages: number): void;
-  /** Gives up all pages, because some may be wrong. */
+  /** Discards all pages, because some may be wrong. */
   discard(): void;
   /** Told when the file cannot be read or written. */
   failed(err: unknown): void;

@@ -148,7 +148,7 @@ export class PageScrub {
 
   /**
    * Replaces the page's history up to `at` by `image`, its state on other nodes (version 0: never written).
-   * There is no telling how long the page has been wrong, so the store gives up its history before `at`,
+   * There is no telling how long the page has been wrong, so the store trims its history before `at`,
    * which other nodes still serve. (Pages that have not changed since are still served here; see before-horizon.ts.)
    * Later deltas stay, since they come from the WAL; later images are removed, since they may have been made
    * from the wrong page. Versions that a point sees, from before the image's version, stay too: if they are

@@ -145,7 +145,7 @@ export class BatchBytes {
 export class PageState {
   /** Number of the newest version that is not in the batch yet. For VersionPuts only. */
   pending = NONE;
-  /** Deltas since the last base. This and the following fields are for CoalesceQueue only. */
+  /** Deltas since the last base. This and the following fields are for ImageQueue only. */
   deltas = 0;
   /** The page as of `version`, if it is kept. */
   page: Buffer | null = null;

@@ -45,7 +45,7 @@ const MAX_KEPT_PAGES = 8192;
  */
 const FULL_PAGE_RECORD = BLCKSZ / 2;
 
-export class CoalesceQueue {
+export class ImageQueue {
   private due = new Fifo<DuePage>();
   private overdue = new Fifo<DuePage>();
   private round = 0;

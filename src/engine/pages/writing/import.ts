@@ -8,7 +8,7 @@ import { BLCKSZ } from '../../page/constants.js';
 import type { RelFileLocator } from '../../wal/types.js';
 import { BatchBytes } from '../versions/pending-versions.js';
 import { imageRules } from './image-policy.js';
-import { CoalesceQueue } from './image-queue.js';
+import { ImageQueue } from './image-queue.js';
 import { lsnValue, twoPhaseId, twoPhaseValue } from './effect-writer.js';
 import { EMPTY_ID, FactClass, nameId, numberId } from '../rows/facts.js';
 import { finish } from '../rows/scan.js';
@@ -39,7 +39,7 @@ export class BaseImporter implements BaseImport {
     this.pages = new PageWriter(
       parts,
       this.batch,
-      new CoalesceQueue(imageRules({ coalesce: { kind: 'lazy' } }), parts.redo),
+      new ImageQueue(imageRules({ coalesce: { kind: 'lazy' } }), parts.redo),
 
       new BatchBytes(),
     );

@@ -5,7 +5,7 @@
 import type { Lsn } from '../../lsn.js';
 import type { OfMajorVersion } from '../../majors.js';
 import type { BatchBytes, PageState } from '../versions/pending-versions.js';
-import type { CoalesceQueue } from './image-queue.js';
+import type { ImageQueue } from './image-queue.js';
 import { slruDeltaIsWhole, slruSegmentPrecedes } from '../effects/slru.js';
 import { rangesHave, rangesWith, rangesWithout, type PageRange } from '../rows/facts.js';
 import { Kind, SlruVersionKey } from '../rows/keys.js';
@@ -34,7 +34,7 @@ export class SlruWriter {
     private readonly batch: RocksBatch,
     private readonly puts: VersionPuts,
     private readonly bytes: BatchBytes,
-    private readonly queue: CoalesceQueue,
+    private readonly queue: ImageQueue,
   ) {}
 
   delta(slru: SlruName, pageno: number, delta: Buffer): void {

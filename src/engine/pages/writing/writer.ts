@@ -10,7 +10,7 @@ import { applyReplayable, changesBlock } from '../../redo/index.js';
 import type { ChangedBlock, PlainRecord } from '../../redo/plain-record.js';
 import { ForkNumber, type BlockRef, type RelFileLocator, type WalRecord } from '../../wal/types.js';
 import type { BatchBytes, PageState } from '../versions/pending-versions.js';
-import type { CoalesceQueue } from './image-queue.js';
+import type { ImageQueue } from './image-queue.js';
 import type { Fork } from '../versions/forks.js';
 import { Kind } from '../rows/keys.js';
 import type { StoreParts } from '../parts.js';
@@ -56,7 +56,7 @@ export class PageWriter {
   constructor(
     private readonly parts: StoreParts,
     private readonly batch: RocksBatch,
-    private readonly queue: CoalesceQueue,
+    private readonly queue: ImageQueue,
 
     private readonly bytes: BatchBytes,
   ) {

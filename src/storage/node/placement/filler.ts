@@ -169,7 +169,7 @@ export class Filler {
     return null;
   }
 
-  /** Gives up groups that are filling. The fill continues with its other groups where it was. */
+  /** Discards groups that are filling. The fill continues with its other groups where it was. */
   abandon(volume: Volume, groups: readonly number[], why: string): void {
     const filling = groups.filter((group) => volume.pages.holdings.state(group) === 'filling');
     if (filling.length === 0) return;

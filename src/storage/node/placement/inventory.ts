@@ -2,7 +2,7 @@
  * The groups of pages that a storage node holds in each of its volumes. An open volume is asked; a closed branch's
  * row remembers its holdings, so that it stays closed unless there is work in it.
  *
- * A row must never claim a group that the store has given up. So it is marked as unknown before such a change, and
+ * A row must never claim a group that the store has discarded. So it is marked as unknown before such a change, and
  * whenever the branch's pages may be replaced; the mover opens a branch whose row is unknown.
  */
 import { INVALID_LSN } from '../../../engine/lsn.js';
@@ -119,7 +119,7 @@ export class Inventory {
   /** Brings the row of an open branch up to date. Does nothing for the home volume. */
   record(volume: Volume): void {
     if (volume.isStopping) return;
-    // After a failed write the store may have given up groups that it still reports.
+    // After a failed write the store may have discarded groups that it still reports.
     const isKnown = isReady(volume) && volume.pages.isWritable;
     const holdings = isKnown ? (volume.pages.holdings.summary ?? undefined) : null;
     this.parts.branches.recordHoldings(volume.id, holdings);

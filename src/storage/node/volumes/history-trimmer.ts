@@ -1,4 +1,4 @@
-/** Gives up the oldest history of a node's volumes, open or closed, when their disk is about to be full. */
+/** Trims the oldest history of a node's volumes, open or closed, when their disk is about to be full. */
 import type { Logger } from 'pino';
 import { errorMessage } from '../../../base/errors.js';
 import type { GcService, SpareHistory } from '../../volume/history/gc-service.js';
@@ -24,21 +24,21 @@ const MIB = 1024 * 1024;
 const WANTED_RESERVES = 3;
 const COMPACTION_RESERVES_MAX = 32;
 /** A byte of WAL takes space in the WAL and in the pages, and often in a compute's files on the same disk. */
-const GIVEN_PER_WRITTEN = 4;
+const TRIMMED_PER_WRITTEN = 4;
 /** History frees its WAL, and about as much in page versions. */
-const FREED_PER_GIVEN = 2;
+const FREED_PER_TRIMMED = 2;
 /** Another program may need the disk only for a moment, whereas history never comes back. */
 export const PATIENCE_MS = 10_000;
 /** On a full disk, the space of one step gets this long to come back before the next. */
 const STEP_MS = 2000;
-/** A closed branch that is smaller has no WAL segment to give up, and is not worth opening. */
+/** A closed branch that is smaller has no WAL segment to trim, and is not worth opening. */
 const BRANCH_BYTES_MIN = 16 * MIB;
 /** Opening a branch writes to its page store. */
 const OPENING_BYTES = 8 * MIB;
 
 /**
  * While the node accepts WAL, history goes only in proportion to the WAL that arrives. So a disk that others have filled
- * costs an idle node nothing. A full node gives up what it needs to accept WAL again, provided that it has as much.
+ * costs an idle node nothing. A full node trims what it needs to accept WAL again, provided that it has as much.
  */
 export class HistoryTrimmer {
   private working: Promise<void> | null = null;
@@ -85,7 +85,7 @@ export class HistoryTrimmer {
     if (this.shortSinceMs === null) return;
     if (!disk.full) {
       if (written > 0)
-        await this.giveUp(await this.candidates(), Math.min(lacking, GIVEN_PER_WRITTEN * written));
+        await this.trim(await this.candidates(), Math.min(lacking, TRIMMED_PER_WRITTEN * written));
       return;
     }
     if (now - this.shortSinceMs < PATIENCE_MS || now - this.steppedMs < STEP_MS) return;
@@ -94,8 +94,8 @@ export class HistoryTrimmer {
     const candidates = await this.candidates();
     const spare = candidates.reduce((sum, { bytes }) => sum + bytes, 0);
     // After its own writes, a little more may be all that a compaction lacks, which then frees far more.
-    if (needed > 0 && (FREED_PER_GIVEN * spare >= needed || (this.isOwnShortage && spare <= reserveBytes)))
-      await this.giveUp(candidates, Math.max(needed / FREED_PER_GIVEN, reserveBytes / 8));
+    if (needed > 0 && (FREED_PER_TRIMMED * spare >= needed || (this.isOwnShortage && spare <= reserveBytes)))
+      await this.trim(candidates, Math.max(needed / FREED_PER_TRIMMED, reserveBytes / 8));
   }
 
   /** See DiskGuard. */
@@ -150,12 +150,12 @@ export class HistoryTrimmer {
     return spare;
   }
 
-  private async giveUp(candidates: readonly Candidate[], bytes: number): Promise<void> {
+  private async trim(candidates: readonly Candidate[], bytes: number): Promise<void> {
     let left = Math.ceil(bytes);
     for (const { volumeId } of candidates) {
       if (left <= 0 || this.isStopped) return;
       try {
-        left -= await this.parts.volumes.with(volumeId, ({ history }) => history.gc.giveUp(left));
+        left -= await this.parts.volumes.with(volumeId, ({ history }) => history.gc.trim(left));
       } catch (err) {
         this.failed(err);
       }
@@ -167,7 +167,7 @@ export class HistoryTrimmer {
   private failed(err: unknown): void {
     const message = errorMessage(err);
     if (!this.isStopped && message !== this.lastError)
-      this.logger.warn({ err }, `history is not given up for disk space: ${message}`);
+      this.logger.warn({ err }, `history is not trimmed for disk space: ${message}`);
     this.lastError = message;
   }
 }

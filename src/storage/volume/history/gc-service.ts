@@ -31,7 +31,7 @@ import type { LogTimes } from './moments.js';
 import { Shortening } from './shortening.js';
 import { firstWithLog, logOfStart } from './start-log.js';
 
-export interface GcParts extends Omit<LogRetentionParts, 'starts' | 'givenUp'> {
+export interface GcParts extends Omit<LogRetentionParts, 'starts' | 'trimmed'> {
   readonly dir: string;
   readonly logDir: string;
   readonly times: LogTimes;
@@ -79,12 +79,12 @@ const HELD_MS = 50;
 const MIB = 1024 * 1024;
 /** Even on a full disk, slots, followers and peers keep this much WAL: one that merely lags would have to start over. */
 const LAG_BYTES = 64 * MIB;
-/** The newest history is never given up: its WAL segment stays anyway. */
+/** The newest history is never trimmed: its WAL segment stays anyway. */
 const NEWEST_BYTES = MIB;
 /** WAL is removed in whole files, so they are small while the disk has less than this free. */
 const SMALL_FILES_BELOW = 512 * MIB;
 const SMALL_FILE_BYTES = 8 * MIB;
-/** While history is given up for space, a pass begins after this much WAL, and takes this share of the thread. */
+/** While history is trimmed for space, a pass begins after this much WAL, and takes this share of the thread. */
 const URGENT = { passBytes: 8 * MIB, dutyPercent: 50 };
 /** Only the disk limits the WAL of slots and backups, so a round must come before the rest of it is filled. */
 const WATCHED = { belowBytes: 4096 * MIB, ms: 500 };
@@ -119,7 +119,7 @@ export class GcService {
   private readonly logRetention: LogRetention;
   private readonly time: RunningTime;
   private readonly shortening: Shortening;
-  /** History was given up for space up to here since this opening. */
+  /** History was trimmed for space up to here since this opening. */
   private urgentLsn = INVALID_LSN;
   /** Of that history, the page versions before here are gone. */
   private collectedLsn = INVALID_LSN;
@@ -154,7 +154,7 @@ export class GcService {
     this.vacuum.freeBytes = () => parts.freeBytes?.() ?? Infinity;
     this.starts = new StartHorizon(parts);
     this.logRetention = new LogRetention(
-      { ...parts, starts: this.starts, givenUp: () => this.shortening.lsn },
+      { ...parts, starts: this.starts, trimmed: () => this.shortening.lsn },
       retention,
       logger,
     );
@@ -198,8 +198,8 @@ export class GcService {
     return Math.max(this.starts.lsn, this.windowStart, this.shortening.lsn);
   }
 
-  /** Gives up the oldest `bytes` of the spare history at most, and begins to remove them. Returns their number. */
-  giveUp(bytes: number): number {
+  /** Trims the oldest `bytes` of the spare history at most, and begins to remove them. Returns their number. */
+  trim(bytes: number): number {
     const given = Math.min(bytes, this.spare.bytes);
     if (given === 0 || this.stopping.signal.aborted) return 0;
     if (this.collectedLsn >= this.urgentLsn) this.collectedLsn = lsn(this.spareFrom);
@@ -209,14 +209,14 @@ export class GcService {
     return given;
   }
 
-  /** The history given up for space whose page versions are about to be removed, in bytes of WAL. */
+  /** The history trimmed for space whose page versions are about to be removed, in bytes of WAL. */
   get uncollectedBytes(): number {
     const { pages } = this.parts;
     if (!pages.isWritable || this.errors.pass !== null) return 0;
     return Math.max(0, Math.min(this.urgentLsn, pages.horizon) - this.collectedLsn);
   }
 
-  /** When history was last given up for space, in milliseconds since 1970; null once the window is whole again. */
+  /** When history was last trimmed for space, in milliseconds since 1970; null once the window is whole again. */
   get shortenedAtMs(): number | null {
     return this.shortening.atMs(this.windowStart);
   }
@@ -424,7 +424,7 @@ export class GcService {
     return ahead > 0 && (ahead >= this.config.passBytes || waited);
   }
 
-  /** Whether page versions were given up for space that no pass has begun to remove. */
+  /** Whether page versions were trimmed for space that no pass has begun to remove. */
   private get isUrgent(): boolean {
     return this.urgentLsn > this.begun.horizon;
   }
@@ -541,8 +541,8 @@ export interface LogRetentionParts {
   archiveNeeds?(): Lsn | null;
   /** First LSN that replication slots still need; null without any. */
   slotsNeed?(): Lsn | null;
-  /** History before it was given up for lack of space. */
-  givenUp?(): Lsn;
+  /** History before it was trimmed for lack of space. */
+  trimmed?(): Lsn;
   now(): number;
 }
 
@@ -633,12 +633,12 @@ export class LogRetention {
   private peersNeed(): Lsn {
     const { log, peers, now } = this.parts;
     let need: number = log.durableEnd;
-    const givenUp = this.parts.givenUp?.() ?? INVALID_LSN;
+    const trimmed = this.parts.trimmed?.() ?? INVALID_LSN;
     for (const { id, status } of peers()) {
       if (now() - (this.peersSeenMs.get(id) ?? this.begunMs) > this.retention.peerMs) continue;
       const lacks = Math.min(status?.scl ?? 0, ...(status?.damaged ?? []).map(({ begin }) => begin));
       // The peers of a branch that was opened for its space have not opened it, and are not known to lack anything.
-      const limit = this.peersSeenMs.has(id) ? Math.min(givenUp, log.durableEnd - LAG_BYTES) : givenUp;
+      const limit = this.peersSeenMs.has(id) ? Math.min(trimmed, log.durableEnd - LAG_BYTES) : trimmed;
       need = Math.min(need, Math.max(lacks, limit));
     }
     return lsn(Math.max(need, log.durableEnd - this.retention.bytes, 0));

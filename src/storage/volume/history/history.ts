@@ -36,7 +36,7 @@ export interface HistoryParts {
   groupsNeed(): Lsn | null;
 }
 
-/** Older WAL is fetched only if the disk has this many times its size free, or it would soon be given up again. */
+/** Older WAL is fetched only if the disk has this many times its size free, or it would soon be trimmed again. */
 const FETCH_ROOM = 4;
 
 export class History {

@@ -33,7 +33,7 @@ export interface MomentParts {
   readonly times: LogTimes;
   /** The start of the history that computes can start in. */
   horizon(): Lsn;
-  /** Whether history was given up for lack of disk space. */
+  /** Whether history was trimmed for lack of disk space. */
   isShortened(): boolean;
   /** End of the newest WAL, according to enough nodes to include every commit. */
   newestLog(): Promise<Lsn>;
@@ -176,7 +176,7 @@ export class Moments {
     const since = time === 0 ? '' : `${formatMicros(BigInt(time))}, `;
     const what = moment.kind === 'lsn' ? formatLsn(moment.lsn) : formatMicros(moment.micros);
     const clock = moment.kind === 'time' ? this.clockWarning(Number(moment.micros), true) : null;
-    const why = this.parts.isShortened() ? ', because older history was given up for lack of disk space' : '';
+    const why = this.parts.isShortened() ? ', because older history was trimmed for lack of disk space' : '';
     return new DbError(
       'MOMENT_TOO_OLD',
       `there is no history of ${what}: it begins at ${since}${formatLsn(begin)}${why}`,

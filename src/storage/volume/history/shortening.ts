@@ -1,10 +1,10 @@
-/** The part of a volume's history window that a node has given up for lack of disk space. */
+/** The part of a volume's history window that a node has trimmed for lack of disk space. */
 import type { Logger } from 'pino';
 import { errorMessage } from '../../../base/errors.js';
 import { formatLsn, INVALID_LSN, type Lsn } from '../../../engine/lsn.js';
 import type { Memory, Shortened } from '../../identity.js';
 
-/** The log says no more often than this that history was given up. */
+/** The log says no more often than this that history was trimmed. */
 const LOG_MS = 60_000;
 
 /** The window's start passes `lsn` sooner or later, so the history grows back without any further step. */
@@ -25,7 +25,7 @@ export class Shortening {
     return this.last?.lsn ?? INVALID_LSN;
   }
 
-  /** When history was last given up, in milliseconds since 1970; null if the window begins at `start` anyway. */
+  /** When history was last trimmed, in milliseconds since 1970; null if the window begins at `start` anyway. */
   atMs(start: number): number | null {
     return this.last && this.last.lsn > start ? this.last.atMs : null;
   }
@@ -35,7 +35,7 @@ export class Shortening {
     const isLogged = performance.now() - this.loggedMs >= LOG_MS;
     if (isLogged) {
       this.loggedMs = performance.now();
-      this.logger.warn({ before: formatLsn(to) }, 'the disk is nearly full: giving up the oldest history');
+      this.logger.warn({ before: formatLsn(to) }, 'the disk is nearly full: trimming the oldest history');
     }
     try {
       this.memory?.save(this.last);

@@ -19,7 +19,7 @@
  * not continue.
  *
  * In a spread cluster, step 2 copies only the common part; the node then fills its groups like any other
- * (storage/node/placement), except those that only damaged peers hold (rescued-groups.ts). It gives up its pages only
+ * (storage/node/placement), except those that only damaged peers hold (rescued-groups.ts). It discards its pages only
  * if it can get each of its groups back (engine/placement/last-copies.ts).
  *
  * Any part that is still good is kept: pages without WAL, WAL without pages, or both without the identity.
@@ -81,7 +81,7 @@ export interface RebuildParts {
    * Records that the pages were discarded as damaged, so that their absence is no sign of amnesia. Durable on
    * return.
    */
-  recordPagesGivenUp(givenUp: boolean): void;
+  recordPagesDiscarded(areDiscarded: boolean): void;
   /** The parent's pages to share; null: all pages are copied. Throws while the parent has none itself. */
   sharedParent(): SharedParent | null;
   /** The directory that keeps damaged pages during the rebuild. */
@@ -114,7 +114,7 @@ export class Rebuild {
   private damage: string | null = null;
   /** Damage that was found while there were no pages, so in the store that is being filled. */
   private copyDamage: string | null = null;
-  /** The reason why intact pages are about to be given up. */
+  /** The reason why intact pages are about to be discarded. */
   private exchange: string | null = null;
   private failedFill: FailedFill | null = null;
 
@@ -298,13 +298,13 @@ export class Rebuild {
     throw new DbError('REBUILD_NO_PEER', 'the WAL of this node is repaired first');
   }
 
-  /** Gives up what the peers cannot provide, after a failed attempt. */
+  /** Discards what the peers cannot provide, after a failed attempt. */
   private async fallBack(err: unknown, failures: number): Promise<void> {
     // A fault of the new store says nothing about the peers.
     if (this.copyDamage !== null || !this.parts.pages.isWritable) return;
     const isNeeded = this.source.needsWhatIsAside(isDbError(err, 'PAGE_STORE_DAMAGED'));
     if (isNeeded && this.parts.pages.appliedLsn === 0) await this.takeBack(errorMessage(err));
-    if (this.rescued.givesUpAfter(err, failures) && this.current)
+    if (this.rescued.discardsAfter(err, failures) && this.current)
       this.startOver('the groups that only damaged nodes hold cannot be copied');
     if (!this.current || !this.pagesMissing || !isDbError(err, 'PAGE_STORE_DAMAGED')) return;
     const behind = this.source.stuckBefore(this.current.lsn);
@@ -336,9 +336,9 @@ export class Rebuild {
 
   /** Sets the damaged pages aside once there is a peer to copy from; see RebuildSource. */
   private async setPagesAside(): Promise<void> {
-    const { ingest, recordPagesGivenUp, asideDirectory } = this.parts;
+    const { ingest, recordPagesDiscarded, asideDirectory } = this.parts;
     const peer = this.source.candidates()[0];
-    const refusal = peer ? await this.refusalToGiveUp() : noPeer(INVALID_LSN);
+    const refusal = peer ? await this.refusalToDiscard() : noPeer(INVALID_LSN);
     if (!peer || refusal) {
       ingest().reset(); // as far as it gets: the damage may be elsewhere
       throw refusal;
@@ -348,12 +348,12 @@ export class Rebuild {
       `the pages of this node are damaged, and are rebuilt from node ${peer.id}: ${this.damage}`,
     );
     this.rescued.remember();
-    recordPagesGivenUp(true);
+    recordPagesDiscarded(true);
     await this.exchanging(() => this.aside.setAside());
   }
 
   /** Null if the node could get all of its groups back from its peers. */
-  private async refusalToGiveUp(): Promise<DbError | null> {
+  private async refusalToDiscard(): Promise<DbError | null> {
     const { holders, peers } = this.parts;
     if (holders.striping === null) return null;
     const others = await this.askHolders();
@@ -392,15 +392,15 @@ export class Rebuild {
       const unfilled = `only damaged nodes hold group ${failedFill?.group}, and it cannot be copied from them`;
       if (lost > 0 && aside.canBeTakenBack) {
         const why = `${lost} groups have no copy except in the damaged pages of this node`;
-        if (await this.givesUpIntactPages(why, true)) await this.takeBack(why);
+        if (await this.discardsIntactPages(why, true)) await this.takeBack(why);
       } else if (remedies.includes('rebuild') && rescued.isWorthTrying(others)) {
-        if (!(await this.givesUpIntactPages(unfilled))) return;
+        if (!(await this.discardsIntactPages(unfilled))) return;
         this.logger.warn(`${unfilled}: this node is rebuilt as of an LSN that they have`);
         rescued.remember();
         await this.exchanging(() => this.parts.pages.discard());
         rescued.tried(others);
       } else if (remedies.includes('take back') && aside.canBeTakenBack) {
-        if (await this.givesUpIntactPages(unfilled)) await this.takeBack(unfilled);
+        if (await this.discardsIntactPages(unfilled)) await this.takeBack(unfilled);
       }
     } catch (err) {
       this.logger.error({ err }, `rebuild: ${errorMessage(err)}`);
@@ -410,27 +410,27 @@ export class Rebuild {
   }
 
   /** Returns false if this node could not get all of its groups back. Damaged holders count only for a `lastResort`. */
-  private async givesUpIntactPages(why: string, lastResort = false): Promise<boolean> {
-    const { peers, holders, recordPagesGivenUp } = this.parts;
-    // The status reports it before the peers are asked, as for any pages that are given up.
+  private async discardsIntactPages(why: string, lastResort = false): Promise<boolean> {
+    const { peers, holders, recordPagesDiscarded } = this.parts;
+    // The status reports it before the peers are asked, as for any pages that are discarded.
     this.exchange = why;
     const own = { id: this.options.nodeId, groups: holders.held, isDamaged: false };
     const others = (await this.askHolders()).filter(({ condition }) => lastResort || condition === 'sound');
     if (irreplaceableGroups(own, others, peers().all.length).length > 0) return false;
     if (this.stopping.signal.aborted || this.hasWork) return false;
-    recordPagesGivenUp(true);
+    recordPagesDiscarded(true);
     return true;
   }
 
   /** Puts the damaged pages back into service until a peer is intact, if they can still be opened. */
   private async takeBack(why: string): Promise<void> {
-    const { pages, recordPagesGivenUp } = this.parts;
+    const { pages, recordPagesDiscarded } = this.parts;
     if (!this.aside.canBeTakenBack) return;
     await this.exchanging(async () => {
       if (await this.aside.takeBack()) this.damage ??= why;
     });
     if (this.pagesMissing) return;
-    recordPagesGivenUp(false);
+    recordPagesDiscarded(false);
     if (this.aside.isSetAside) return;
     this.logger.warn(
       { applied: formatLsn(pages.appliedLsn) },
@@ -451,7 +451,7 @@ export class Rebuild {
       return;
     }
     if (!this.source.hasReached(at)) throw noPeer(at);
-    const refusal = await this.refusalToGiveUp();
+    const refusal = await this.refusalToDiscard();
     if (refusal) throw refusal;
     if (this.isWhole) return; // a peer with that WAL has connected meanwhile
     this.logger.error(
@@ -494,7 +494,7 @@ export class Rebuild {
     if (pages.appliedLsn === 0 && !(await this.fillStore())) return;
     this.current = null;
     this.rescued.end();
-    this.parts.recordPagesGivenUp(false);
+    this.parts.recordPagesDiscarded(false);
     if (pages.holdings.striping === null) await this.aside.remove();
     this.phase = null;
     this.damage = null;

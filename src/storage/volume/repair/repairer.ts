@@ -1,6 +1,6 @@
 /**
  * Knows the condition of an open copy, and applies the rule of repair (engine/repair) to it. Catch-up and the rebuild
- * ask it what to do, and only add to the copy. The steps that give something up are taken here.
+ * ask it what to do, and only add to the copy. The steps that discard something are taken here.
  */
 import type { Logger } from 'pino';
 import { lastSegmentAt } from '../../../engine/control/state.js';

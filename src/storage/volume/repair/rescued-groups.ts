@@ -30,7 +30,7 @@ export class RescuedGroups {
     return this.chosen;
   }
 
-  /** Call this before the pages are given up. During a move they include groups that the node is not named for. */
+  /** Call this before the pages are discarded. During a move they include groups that the node is not named for. */
   remember(): void {
     this.formerlyHeld = this.holders.held;
   }
@@ -63,7 +63,7 @@ export class RescuedGroups {
   }
 
   /** Returns true if the rebuild must start over without the groups. `failures`: those in a row. */
-  givesUpAfter(err: unknown, failures: number): boolean {
+  discardsAfter(err: unknown, failures: number): boolean {
     if (this.chosen.length === 0) return false;
     if (failures < FAILURES_MAX && !isDbError(err, 'PAGE_STORE_DAMAGED')) return false;
     this.beginnings = BEGINNINGS_MAX;
