@@ -21,7 +21,9 @@ describe('e2e: a branch that borrows blocks', function () {
   afterEach(() => assert.ok(family.comparedBlocks > 0));
 
   it("reads what was only in its parent's buffers, keeps no copy, and says so", async () => {
+    await family.value('main', table('tiny', 5));
     await family.run('branch create first');
+    assert.equal(await family.borrowed('first', sum('tiny')), 0);
     assert.equal(await family.borrowed('first', sum('fresh')), 0);
     const map = await family.value(
       'first',

@@ -252,6 +252,27 @@ describe('e2e: files that a running compute loses', function () {
     assert.equal(await dataDirOf(other), dataDir);
   });
 
+  it('include a small new file, and its map once that is on the disk', async () => {
+    const mishaps: Record<string, (run: Run, file: string) => void> = {
+      select: ({ data }, file) => fs.truncateSync(data(file)),
+      checkpoint: ({ map }, file) => remove(map(file)),
+    };
+    for (const [statement, mishap] of Object.entries(mishaps)) {
+      const client = await connect(cluster.port);
+      await client.query('create table fresh as select 7 n');
+      await client.query(statement);
+      const run = await runOf(client);
+      const file = String(await value(client, "select pg_relation_filepath('fresh')"));
+      assert.equal(fs.existsSync(run.map(file)), statement === 'checkpoint');
+      const other = await connect(cluster.port);
+      mishap(run, file);
+      await assert.rejects(other.query('table fresh'));
+      const next = await nextRun(run, false);
+      assert.equal(await value(next, 'table fresh'), 7);
+      await next.query('drop table fresh');
+    }
+  });
+
   thorough('include a file that a copy of its database would lack', async () => {
     const owner = await connect(cluster.port);
     await owner.query('create database model');

@@ -57,11 +57,12 @@ export async function* exactSequences(
   }
 }
 
-/** Null: it is damaged. */
+/** Null: it is damaged, or is new and the disk had no room for its map. */
 async function readFirstPage(file: string, mapFile: string): Promise<Buffer | null> {
   const data = await fs.open(file);
   try {
-    const map = await fs.open(mapFile);
+    const map = await unlessAbsent(fs.open(mapFile), null);
+    if (!map) return null;
     try {
       return readVerified(data.fd, map.fd, 0);
     } finally {

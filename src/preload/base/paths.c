@@ -72,16 +72,24 @@ static int make_directories(char *path)
     return 0;
 }
 
-int make_sparse(char *path, off_t size)
+int open_sparse(char *path, off_t size)
 {
     int fd = real.open(path, O_RDWR | O_CREAT | O_CLOEXEC, 0600);
     if (fd < 0 && errno == ENOENT && make_directories(path) == 0)
         fd = real.open(path, O_RDWR | O_CREAT | O_CLOEXEC, 0600);
-    if (fd < 0) return -1;
-    int result = real.ftruncate(fd, size), saved = errno;
+    if (fd < 0 || real.ftruncate(fd, size) == 0) return fd;
+    int saved = errno;
     real.close(fd);
     errno = saved;
-    return result;
+    return -1;
+}
+
+int make_sparse(char *path, off_t size)
+{
+    int fd = open_sparse(path, size);
+    if (fd < 0) return -1;
+    real.close(fd);
+    return 0;
 }
 
 /* Much faster than sscanf(), since every borrowed block needs it. */

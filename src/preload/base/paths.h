@@ -25,6 +25,8 @@ int data_path(char *out, const char *rel);
 bool parse_main_fork(const char *rel, struct block_range *blocks);
 /* Creates a sparse file in the maps directory, with its parent directories. Returns 0, or -1 with errno. */
 int make_sparse(char *path, off_t size);
+/* The same, but returns a descriptor for reading and writing. */
+int open_sparse(char *path, off_t size);
 
 #pragma GCC visibility pop
 #endif

@@ -14,6 +14,7 @@
 #include "../base/paths.h"
 #include "../base/real.h"
 #include "../base/server.h"
+#include "../files/small-maps.h"
 #include "../wal/positions.h"
 #include "../wal/walgate.h"
 #include "unwritten.h"
@@ -55,6 +56,7 @@ static void write_buffers(int64_t deadline_ms)
         server.FlushOneBuffer(buffer);
         server.UnlockReleaseBuffer(buffer);
     }
+    small_maps_write(deadline_ms);
     if (!walgate_active()) return;
     uint64_t end = position_inserted();
     server.XLogFlush(end);

@@ -23,6 +23,12 @@
  */
 enum { REMOTE = 0, SETTLING = 1, PRESENT = 2, CHANGED = 3 };
 
+/*
+ * A growing file is marked ahead, up to the next multiple of this. That needs no more space in the map, and
+ * the next blocks can be written without the lock.
+ */
+#define MARKS_AHEAD 4096
+
 /* The stamps follow the marks of a whole segment. A shorter map has only marks. */
 #define STAMP_AT(block) ((off_t) SEGMENT_BLOCKS + (off_t) (block) * (off_t) sizeof(struct stamp))
 #define STAMPS_END STAMP_AT(SEGMENT_BLOCKS)

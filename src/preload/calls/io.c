@@ -24,6 +24,8 @@
 #include "../files/late.h"
 #include "../files/maps.h"
 #include "../files/neighbours.h"
+#include "../files/small-files.h"
+#include "../files/small-maps.h"
 #include "../files/stamped.h"
 #include "../files/written.h"
 #include "../wal/bulk-load-limit.h"
@@ -89,7 +91,7 @@ static int open_as(int dir_fd, const char *path, int flags, mode_t mode, struct 
     }
     if (is_new) {
         remove_map(rel);
-        if (create_map(rel) < 0) return -1;
+        if (create_map(rel, file) < 0) return -1;
     }
     int fd = real.open(path, flags & ~O_TRUNC, mode);
     if (fd < 0 && errno == ENOENT && late_make(rel) > 0) fd = real.open(path, flags & ~O_TRUNC, mode);
@@ -223,7 +225,6 @@ static ssize_t advance(int fd, off_t from, ssize_t done)
 ssize_t read(int fd, void *buf, size_t size)
 {
     ready();
-    if (map_marks(fd) < 0) return -1;
     if (!tracked(fd)) return unless_cut(fd, size, real.read(fd, buf, size));
     off_t from = lseek(fd, 0, SEEK_CUR);
     return advance(fd, from, pread(fd, buf, size, from));
@@ -260,17 +261,30 @@ static ssize_t read_reported(struct tracked *t, int fd, const struct iovec *iov,
     return n;
 }
 
+/* Like small_read(), for any descriptor. */
+static bool read_if_small(int fd, const struct iovec *iov, int count, off_t offset, ssize_t *done)
+{
+    if (!is_small(fd)) return false;
+    if (trace_is_on()) trace_read_begins();
+    bool is_read = small_read(tracked(fd), fd, iov, count, offset, done);
+    if (is_read) *done = unless_cut(fd, total_size(iov, count), *done);
+    if (trace_is_on()) trace_read_ends(tracked(fd)->rel, offset, is_read ? *done : 0);
+    return is_read;
+}
+
 ssize_t pread(int fd, void *buf, size_t size, off_t offset)
 {
     ready();
+    struct iovec iov = {buf, size};
+    ssize_t n;
+    if (read_if_small(fd, &iov, 1, offset, &n)) return n;
     if (map_marks(fd) < 0) return -1;
     struct tracked *t = tracked(fd);
     if (!t) {
         senders_before_read(fd, offset, size);
-        ssize_t n = unless_cut(fd, size, real.pread(fd, buf, size, offset));
+        n = unless_cut(fd, size, real.pread(fd, buf, size, offset));
         return segments_after_read(fd, offset + (off_t) size, n);
     }
-    struct iovec iov = {buf, size};
     return read_reported(t, fd, &iov, 1, offset);
 }
 
@@ -290,6 +304,8 @@ ssize_t __pread64_chk(int fd, void *buf, size_t size, off64_t offset, size_t cap
 ssize_t preadv(int fd, const struct iovec *iov, int count, off_t offset)
 {
     ready();
+    ssize_t n;
+    if (read_if_small(fd, iov, count, offset, &n)) return n;
     if (map_marks(fd) < 0) return -1;
     struct tracked *t = tracked(fd);
     if (t) return read_reported(t, fd, iov, count, offset);
@@ -329,13 +345,24 @@ static ssize_t write_reported(struct tracked *t, int fd, const struct iovec *iov
     return n;
 }
 
+/* Like small_write(), for any descriptor. */
+static bool write_if_small(int fd, const struct iovec *iov, int count, off_t offset, ssize_t *done)
+{
+    if (!is_small(fd) || !small_write(tracked(fd), fd, iov, count, offset, done)) return false;
+    if (trace_is_on()) trace_write(tracked(fd)->rel, offset, *done);
+    return true;
+}
+
 ssize_t pwritev(int fd, const struct iovec *iov, int count, off_t offset)
 {
     ready();
     limit_bulk_load();
-    if (map_marks(fd) < 0) return -1;
-    struct tracked *t = tracked(fd);
-    ssize_t n = t ? write_reported(t, fd, iov, count, offset) : real.pwritev(fd, iov, count, offset);
+    ssize_t n;
+    if (!write_if_small(fd, iov, count, offset, &n)) {
+        if (map_marks(fd) < 0) return -1;
+        struct tracked *t = tracked(fd);
+        n = t ? write_reported(t, fd, iov, count, offset) : real.pwritev(fd, iov, count, offset);
+    }
     return written(fd, count == 1 ? iov->iov_base : NULL, offset, grown(fd, offset, n));
 }
 
@@ -348,9 +375,11 @@ ssize_t pwrite(int fd, const void *buf, size_t size, off_t offset)
 {
     ready();
     limit_bulk_load();
+    struct iovec iov = {(void *) buf, size};
+    ssize_t n;
+    if (write_if_small(fd, &iov, 1, offset, &n)) return written(fd, buf, offset, grown(fd, offset, n));
     if (map_marks(fd) < 0) return -1;
     struct tracked *t = tracked(fd);
-    struct iovec iov = {(void *) buf, size};
     if (t) return written(fd, buf, offset, grown(fd, offset, write_reported(t, fd, &iov, 1, offset)));
     walgate_pass(fd, offset, size);
     segments_before_write(fd);
@@ -365,13 +394,16 @@ ssize_t pwrite64(int fd, const void *buf, size_t size, off64_t offset)
 int ftruncate(int fd, off_t size)
 {
     ready();
-    if (size > 0 && map_marks(fd) < 0) return -1;
-    struct tracked *t = tracked(fd);
     /* PostgreSQL's truncation must not hide another's. */
     if (check_descriptor(fd) < 0) return -1;
     if (size >= 0) expected_truncating(expected_of(fd), size);
-    int result = t && size >= 0 && size / BLOCK_SIZE < t->nblocks ? truncate_locked(t, fd, size)
+    int result;
+    if (!is_small(fd) || !small_truncate(tracked(fd), fd, size, &result)) {
+        if ((size > 0 || is_small(fd)) && map_marks(fd) < 0) return -1;
+        struct tracked *t = tracked(fd);
+        result = t && size >= 0 && size / BLOCK_SIZE < t->nblocks ? truncate_locked(t, fd, size)
                                                                   : real.ftruncate(fd, size);
+    }
     if (result == 0) expected_grown(expected_of(fd), size);
     return result;
 }
@@ -438,9 +470,10 @@ int posix_fallocate64(int fd, off64_t offset, off64_t size) { return posix_fallo
 int posix_fadvise(int fd, off_t offset, off_t size, int advice)
 {
     ready();
-    if (advice == POSIX_FADV_WILLNEED && map_marks(fd) < 0) return errno;
+    bool announces = advice == POSIX_FADV_WILLNEED && !has_small_map(expected_of(fd));
+    if (announces && map_marks(fd) < 0) return errno;
     struct tracked *t = tracked(fd);
-    if (t && advice == POSIX_FADV_WILLNEED) {
+    if (t && announces) {
         /*
          * Replay announces the blocks that it needs, and those arrive side by side. For their neighbours it
          * would wait one group at a time, at the nodes behind the read-ahead of scans.

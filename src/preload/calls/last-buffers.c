@@ -14,12 +14,14 @@
 #include <time.h>
 #include <unistd.h>
 
+#include "../agent/agent.h"
 #include "../base/lost.h"
 #include "../base/paths.h"
 #include "../base/real.h"
 #include "../base/server.h"
 #include "../buffers/unwritten.h"
 #include "../files/blocks.h"
+#include "../files/small-maps.h"
 #include "../wal/positions.h"
 #include "../wal/walgate.h"
 
@@ -27,6 +29,8 @@
 #define LIST_MAGIC 0x4250414fu
 /* The next start waits meanwhile, so the buffers that are left after this long are only listed. */
 #define WRITING_MS 300
+/* The same for the maps that are still in memory. */
+#define MAPS_MS 100
 /* The process is killed if it hangs, for instance on a lock that the prewarmer holds while storage is away.
  */
 #define HANG_SECONDS 3
@@ -93,21 +97,14 @@ static bool write_buffer(int fd, const struct buffer *buffer)
     return pwrite(fd, page, BLOCK_SIZE, (off_t) block * BLOCK_SIZE) == BLOCK_SIZE;
 }
 
-static int64_t now_ms(void)
-{
-    struct timespec now;
-    clock_gettime(CLOCK_MONOTONIC, &now);
-    return (int64_t) now.tv_sec * 1000 + now.tv_nsec / 1000000;
-}
-
 /* Returns the number of buffers that were not written, which it moves to the front. */
 static int write_buffers(struct buffer *buffers, int count)
 {
-    int64_t deadline_ms = now_ms() + WRITING_MS;
+    int64_t deadline_ms = agent_now_ms() + WRITING_MS;
     struct buffer_tag opened = {0};
     int fd = -1, left = 0;
     for (int i = 0; i < count; i++) {
-        bool has_time = now_ms() < deadline_ms;
+        bool has_time = agent_now_ms() < deadline_ms;
         if (has_time && !is_same_segment(&opened, &buffers[i].tag)) {
             if (fd >= 0) close(fd);
             opened = buffers[i].tag;
@@ -155,6 +152,8 @@ static void settle_buffers(void)
     if (count < 0) {
         complain("could not keep the cache: %s", buffers ? "shared memory is damaged" : "out of memory");
     } else {
+        /* A file without a map is not adopted. */
+        if (!head.has_fault) small_maps_write(agent_now_ms() + MAPS_MS);
         head.has_written = !head.has_fault && is_all_durable(&head);
         if (head.has_written) count = write_buffers(buffers, count);
         head.blocks = (uint32_t) count;

@@ -21,6 +21,7 @@
 #include "../base/server.h"
 #include "../files/databases.h"
 #include "../files/late.h"
+#include "../files/small-maps.h"
 #include "../wal/init-forks.h"
 #include "../wal/slots.h"
 #include "copied-files.h"
@@ -119,6 +120,7 @@ DIR *opendir(const char *path)
     ready();
     slots_listing(path);
     init_forks_listing(path);
+    small_maps_listing(path);
     refuse_masked_backup();
     struct listing *found = NULL;
     enum listing_use use = listing_use_of(path);

@@ -12,6 +12,7 @@
 #include "../base/server.h"
 #include "../files/databases.h"
 #include "../files/late.h"
+#include "../files/small-maps.h"
 
 /* Two digits; 64 pairs of OIDs. */
 #define VERSION_BYTES_MIN 2
@@ -32,6 +33,7 @@ int expect_removal(const char *path)
     const char *rel = expected_name(path);
     if (rel && find_expected(rel, &file) < 0) return -1;
     expected_removing(file);
+    small_map_removing(file);
     return 0;
 }
 

@@ -30,6 +30,7 @@
 #include "../files/hints.h"
 #include "../files/loan.h"
 #include "../files/read-lsn.h"
+#include "../files/small-maps.h"
 #include "../wal/bulk-load-limit.h"
 #include "../wal/commits.h"
 #include "../wal/flushes.h"
@@ -154,7 +155,7 @@ static void join(void)
         complain("could not start: no shared memory for the positions in the WAL: %s", strerror(errno));
         _exit(1);
     }
-    if (lost_join() < 0 || expected_join() < 0 || segments_join() < 0) {
+    if (lost_join() < 0 || expected_join() < 0 || small_maps_join() < 0 || segments_join() < 0) {
         complain("could not start: the server's files cannot be recorded: %s", strerror(errno));
         _exit(1);
     }

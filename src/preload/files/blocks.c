@@ -22,12 +22,6 @@
 #include "stamped.h"
 #include "templates.h"
 
-/*
- * A growing file is marked ahead, up to the next multiple of this. That needs no more space in the map, and
- * the next blocks can be written without the lock.
- */
-#define MARKS_AHEAD 4096
-
 static int io_error(void)
 {
     errno = EIO;
@@ -56,8 +50,7 @@ size_t total_size(const struct iovec *iov, int count)
     return size;
 }
 
-/* Like fstat(), but fails if something else has cut the file short. */
-static int examine(const struct tracked *t, int fd, struct stat *st)
+int examine(const struct tracked *t, int fd, struct stat *st)
 {
     struct expectation before = expectation_of(t->expected);
     return fstat(fd, st) < 0 ? -1 : check_length(&before, st->st_size);

@@ -44,6 +44,8 @@ struct range blocks_of(const struct tracked *t, off_t offset, size_t size);
 /* First run of REMOTE blocks in `r`, at most RUN_MAX long; empty when there is none. */
 struct range remote_run(const struct tracked *t, struct range r);
 size_t total_size(const struct iovec *iov, int count);
+/* Like fstat(), but fails if something else has cut the file short. */
+int examine(const struct tracked *t, int fd, struct stat *st);
 
 /* Reads a range with absent or damaged blocks, under the lock. -1 with errno: EIO. */
 ssize_t read_locked(const struct tracked *t, int fd, const struct iovec *iov, int count, off_t offset);

@@ -17,8 +17,6 @@
 
 #define FD_MAX 65536
 #define BUCKETS 16384
-/* Only the entries in use take memory. */
-#define ENTRIES_MAX (4u << 20)
 /* Enough for a later segment of a temporary table in a tablespace. */
 #define NAME_BYTES 84
 
@@ -137,6 +135,19 @@ int expected_each(const char *directory, int (*check)(const char *rel))
     return 0;
 }
 
+uint32_t expected_number(struct expected file) { return (uint32_t) (file.entry - table->entries); }
+
+uint32_t expected_last_number(void) { return LOAD(table->used); }
+
+bool expected_path(struct expected file, char *rel)
+{
+    lock();
+    bool is_current = expected_is_current(file);
+    if (is_current) strcpy(rel, file.entry->name);
+    unlock();
+    return is_current;
+}
+
 /* ---- the server's own changes ---- */
 
 static void raise_to(off_t *length, off_t end)
@@ -199,7 +210,7 @@ void expected_removing(struct expected file)
             *link_to(entry->name) = entry->next;
             entry->name[0] = '\0';
             entry->next = table->unused;
-            table->unused = (uint32_t) (entry - table->entries);
+            table->unused = expected_number(file);
         }
     }
     unlock();

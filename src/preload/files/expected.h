@@ -15,6 +15,9 @@
 
 #pragma GCC visibility push(hidden)
 
+/* Only the entries in use take memory. */
+#define ENTRIES_MAX (4u << 20)
+
 /* A reference to an entry. It lapses when the server removes the file. */
 struct expected {
     struct entry *entry;
@@ -43,6 +46,12 @@ const char *expected_name(const char *path);
 struct expected expected_find(const char *rel, const struct first_lengths *first);
 /* Calls `check` for the name of each entry in a directory, until one returns -1, which is then returned. */
 int expected_each(const char *directory, int (*check)(const char *rel));
+
+/* The number of a file's entry, and the highest that has been used. A later file may get the same. */
+uint32_t expected_number(struct expected file);
+uint32_t expected_last_number(void);
+/* Copies a file's path below the data directory. False if the server has removed the file. */
+bool expected_path(struct expected file, char *rel);
 
 /* Call these around the creation of a file. The first returns false if the file has an entry already. */
 bool expected_creating(const char *rel, struct expected *file);

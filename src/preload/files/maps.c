@@ -16,6 +16,7 @@
 #include "../base/paths.h"
 #include "../base/real.h"
 #include "../base/server.h"
+#include "small-maps.h"
 
 _Static_assert(sizeof(off_t) == 8, "64-bit file offsets");
 _Static_assert(SEGMENT_BLOCKS / PIECE_MARKS <= 32, "a bit for each piece");
@@ -24,10 +25,12 @@ _Static_assert(SEGMENT_BLOCKS / PIECE_MARKS <= 32, "a bit for each piece");
 
 static struct tracked *files[FD_MAX];
 
-int create_map(const char *rel)
+int create_map(const char *rel, struct expected file)
 {
     char path[PATH_MAX];
-    if (!sweeps_active() || !file_has_stamps(rel)) return 0;
+    if (!sweeps_active()) return 0;
+    int small = small_map_create(rel, file);
+    if (small != 0 || !file_has_stamps(rel)) return small < 0 ? -1 : 0;
     return map_path(path, rel) < 0 ? -1 : make_sparse(path, STAMPED_MAP_BYTES);
 }
 
@@ -86,8 +89,30 @@ bool is_dropped(const struct tracked *t, int fd)
     return !expected_is_current(t->expected) && fstat(fd, &st) == 0 && st.st_nlink == 0;
 }
 
+/* Moves a small file's map to the disk, unless another process has, and notes which file it is. */
+static int find_written_map(struct tracked *t, int fd)
+{
+    char path[PATH_MAX];
+    struct stat st;
+    if (small_map_write(t->expected) < 0) return errno == ENOSPC || errno == EDQUOT ? -1 : refuse_map(t->rel);
+    struct expectation before = expectation_of(t->expected);
+    bool is_there = map_path(path, t->rel) == 0 && fstatat(AT_FDCWD, path, &st, 0) == 0;
+    bool is_usable = check_map(&before, is_there ? &st : NULL) == 0 && is_there;
+    /* A map of this name would be a later file's. */
+    if (!expected_is_current(t->expected)) {
+        forget(fd);
+        return 0;
+    }
+    if (!is_usable) return refuse_map(t->rel);
+    t->map_dev = st.st_dev;
+    t->map_ino = st.st_ino;
+    t->is_small = false;
+    return 0;
+}
+
 int map_marks(int fd)
 {
+    if (is_small(fd) && find_written_map(tracked(fd), fd) < 0) return -1;
     struct tracked *t = tracked(fd);
     if (!t || __atomic_load_n(&t->map, __ATOMIC_ACQUIRE)) return 0;
     int map_fd = open_map(t, O_RDWR), result = 0, saved = errno;
@@ -105,8 +130,10 @@ int track(int fd, const char *rel, int flags)
     struct stat st;
     forget(fd); /* left over only if the descriptor was closed without our close() */
     if (map_path(path, rel) < 0) return -1;
+    bool in_memory = has_small_map(expected_of(fd));
     struct expectation before = expectation_of(expected_of(fd));
-    if (fstatat(AT_FDCWD, path, &st, 0) < 0) {
+    if (in_memory) st = (struct stat){.st_mode = S_IFREG, .st_size = STAMPED_MAP_BYTES};
+    else if (fstatat(AT_FDCWD, path, &st, 0) < 0) {
         if (check_map(&before, NULL) < 0 || (errno != ENOENT && errno != ENOTDIR)) return refuse_map(rel);
         /* No map: a local file, unless file and map were both removed just now. */
         if (fstat(fd, &st) < 0 || st.st_nlink > 0) return 0;
@@ -114,7 +141,7 @@ int track(int fd, const char *rel, int flags)
         return -1;
     }
     if (S_ISDIR(st.st_mode) && !before.file.entry) return 0;
-    if (check_map(&before, &st) < 0) return refuse_map(rel);
+    if (!in_memory && check_map(&before, &st) < 0) return refuse_map(rel);
     if (!S_ISREG(st.st_mode) || st.st_size == 0) return 0;
     if ((unsigned) fd >= FD_MAX) {
         errno = EMFILE;
@@ -124,6 +151,7 @@ int track(int fd, const char *rel, int flags)
     if (!t) return -1;
     *t = (struct tracked){.has_stamps = st.st_size >= STAMPED_MAP_BYTES,
                           .nblocks = st.st_size < SEGMENT_BLOCKS ? (uint32_t) st.st_size : SEGMENT_BLOCKS,
+                          .is_small = in_memory,
                           .refs = 1,
                           .writable = (flags & O_ACCMODE) == O_RDWR,
                           .map_dev = st.st_dev,

@@ -23,6 +23,7 @@ struct tracked {
     const uint8_t *map;   /* NULL until map_marks() */
     struct stamp *stamps; /* in the same mapping */
     bool has_stamps;
+    bool is_small; /* its map was in memory when this process last looked (small-maps.h) */
     uint32_t nblocks;
     int refs;
     bool writable;
@@ -36,11 +37,12 @@ struct tracked {
 /*
  * Creates the map for a file that is about to be created, if it is to have stamps. 0, or -1 with errno.
  */
-int create_map(const char *rel);
+int create_map(const char *rel, struct expected file);
 void remove_map(const char *rel);
 
 /* The state of a descriptor, or NULL for a local file. */
 struct tracked *tracked(int fd);
+static inline bool is_small(int fd) { return tracked(fd) && tracked(fd)->is_small; }
 /*
  * Finds the map of a file that was just opened, after expected_set(). Returns 0 whether or not it has one.
  * After -1, with errno, the file must not be used.
@@ -48,8 +50,8 @@ struct tracked *tracked(int fd);
 int track(int fd, const char *rel, int flags);
 /*
  * Call this before a descriptor's marks or stamps are used. PostgreSQL opens many files only to create,
- * measure or empty them, and a mapping would double that cost. A file that has been dropped is no longer
- * tracked afterwards. Returns 0, also for a local file, or -1 with errno.
+ * measure or empty them, and a mapping would double that cost. A map in memory moves to the disk. A file that
+ * has been dropped is no longer tracked afterwards. Returns 0, also for a local file, or -1 with errno.
  */
 int map_marks(int fd);
 /* Whether PostgreSQL has dropped the file while it was open, so that its contents no longer matter. */
