@@ -37,7 +37,7 @@ export interface BaseSource {
   parts(): Promise<readonly RebuildStep[]>;
   /**
    * Reads the step's pages as basePages() does: without those that are still at their `known` version, or have none
-   * and were never written. Throws if it cannot read them all.
+   * and were never written. They are valid until the next call. Throws if it cannot read them all.
    */
   images(step: RebuildStep, known: readonly Lsn[]): Promise<readonly BaseImage[]>;
   /**

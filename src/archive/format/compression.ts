@@ -16,6 +16,8 @@ const LEVEL = 1;
 const UNPACKED_BYTES_MAX = 1024 * 1024 * 1024;
 /** After each chunk of output, the thread waits for the event loop, which may be busy. So chunks are large. */
 const CHUNK_BYTES_MAX = 5 * 1024 * 1024;
+/** A chunk that is much larger than the output only brings the next full garbage collection nearer. */
+const USUAL_RATIO = 4;
 /** A gzip file ends with the length of its content. */
 const LENGTH_BYTES = 4;
 /** A zstd frame begins with a magic number, and this byte of flags. */
@@ -31,7 +33,7 @@ export const ZSTD: Compression = {
       // No manifest has the checksum of a WAL object.
       params: { [constants.ZSTD_c_compressionLevel]: LEVEL, [constants.ZSTD_c_checksumFlag]: 1 },
       pledgedSrcSize: bytes.length,
-      chunkSize: chunkFor(bytes.length),
+      chunkSize: chunkFor(Math.ceil(bytes.length / USUAL_RATIO)),
     }),
   async unpack(packed) {
     const length = contentLength(packed);

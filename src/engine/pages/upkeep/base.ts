@@ -9,8 +9,8 @@ import { BLCKSZ } from '../../page/constants.js';
 import type { RelFileLocator } from '../../wal/types.js';
 import { FactClass } from '../rows/facts.js';
 import { oldestVisible } from '../versions/forks.js';
-import type { PageBuilder } from '../versions/builder.js';
-import type { BulkRead } from '../versions/origin.js';
+import type { ChainReader } from '../versions/chain-reader.js';
+import type { BuiltPage, BulkRead } from '../versions/origin.js';
 import {
   spaceKey,
   FORK_KEY,
@@ -20,11 +20,9 @@ import {
   PageVersionKey,
   readInvertedLsn,
   SlruVersionKey,
-  type VersionedKey,
 } from '../rows/keys.js';
 import { newestInSteps } from '../rows/scan.js';
 import type { PageStore } from '../store.js';
-import type { PageKey } from '../types.js';
 import { EMPTY_VALUE, encodeImage } from '../rows/values.js';
 import type { SlruName } from '../../page/slru.js';
 
@@ -46,6 +44,8 @@ export interface BaseImage {
 
 export const FACT_CLASS_AT = 5;
 const BASE = 'a base';
+/** If at least this share of a range is to be built, its rows are read together. */
+const DENSE = 0.25;
 /** A copy builds its pages here, so that it does not evict those that clients read from the cache. */
 const SINGLY: BulkRead = { rows: null, page: Buffer.alloc(BLCKSZ) };
 
@@ -101,7 +101,8 @@ export function assertVersion(version: Lsn, at: Lsn): void {
 /**
  * Returns the images of a range of pages. `known`: the versions that the caller already has, from `first` on;
  * 0: none. Pages still at that version are left out, and a page that was never written is included if the
- * caller has a version of it. Throws PAGE_NO_RELATION, PAGE_NOT_APPLIED, PAGE_GONE_BY_GC, REDO_* on damage.
+ * caller has a version of it. `into`: memory for the images, a block for each page. Without it each gets a buffer,
+ * and a long series of those causes full garbage collections. Throws PAGE_NO_RELATION, PAGE_NOT_APPLIED, PAGE_GONE_BY_GC, REDO_* on damage.
  */
 export function basePages(
   store: PageStore,
@@ -111,6 +112,7 @@ export function basePages(
   count: number,
   at: Lsn,
   known: readonly Lsn[] = [],
+  into?: Buffer,
 ): BaseImage[] {
   const { forks, builder } = store.partsAsOf(at, BASE);
   const version = forks.asOf(rel, fork, at);
@@ -122,18 +124,26 @@ export function basePages(
     );
   const key = new PageVersionKey().setPage(rel, fork, first);
   const { spcOid, dbOid, relNumber } = rel;
-  const images: BaseImage[] = [];
   const end = Math.min(first + count, version.nblocks);
-  // If the caller knows versions, most pages need not be read.
-  const isRun = end - first > 1 && known.length === 0;
-  const rows = isRun
-    ? builder.chainReader(Buffer.from(key.setBlock(end - 1).endOf(OLDEST)), end - first)
-    : null;
-  const bulk = { ...SINGLY, rows };
+  const readerOf = (pages: number): ChainReader | null =>
+    pages > 1 ? builder.chainReader(Buffer.from(key.setBlock(end - 1).endOf(OLDEST)), pages) : null;
+  const knownOf = (blkno: number): Lsn => known[blkno - first] ?? INVALID_LSN;
+  const versions = known.length > 0 ? readerOf(end - first) : null;
+  const changed: number[] = [];
   for (let blkno = first; blkno < end; blkno++) {
+    const isSame =
+      knownOf(blkno) !== INVALID_LSN &&
+      builder.newestVersion(key.setBlock(blkno), at, oldestVisible(version, blkno), versions) ===
+        knownOf(blkno);
+    if (!isSame) changed.push(blkno);
+  }
+  const bulk = { ...SINGLY, rows: changed.length >= (end - first) * DENSE ? readerOf(changed.length) : null };
+  const images: BaseImage[] = [];
+  for (const blkno of changed) {
     const page = { spcOid, dbOid, relNumber, fork, blkno };
-    const oldest = oldestVisible(version, blkno);
-    putImage(images, builder, key.setBlock(blkno), page, blkno, at, oldest, bulk, known[blkno - first]);
+    const built = builder.build(key.setBlock(blkno), page, at, oldestVisible(version, blkno), bulk);
+    const place = (blkno - first) * BLCKSZ;
+    putImage(images, blkno, built, knownOf(blkno), into?.subarray(place, place + BLCKSZ));
   }
   return images;
 }
@@ -151,32 +161,31 @@ export function baseSlruPages(
   const images: BaseImage[] = [];
   for (let pageno = first; pageno < first + count; pageno++) {
     key.setPage(slru, pageno);
-    putImage(images, builder, key, null, pageno, at, OLDEST, SINGLY, known[pageno - first]);
+    const had = known[pageno - first] ?? INVALID_LSN;
+    if (had !== INVALID_LSN && builder.newestVersion(key, at, OLDEST) === had) continue;
+    putImage(images, pageno, builder.build(key, null, at, OLDEST, SINGLY), had);
   }
   return images;
 }
 
 function putImage(
   images: BaseImage[],
-  builder: PageBuilder,
-  key: VersionedKey,
-  target: PageKey | null,
   blkno: number,
-  at: Lsn,
-  oldest: Lsn,
-  bulk: BulkRead,
-  known: Lsn = INVALID_LSN,
+  { version, page }: BuiltPage,
+  known: Lsn,
+  into?: Buffer,
 ): void {
-  if (known !== INVALID_LSN && builder.newestVersion(key, at, oldest) === known) return;
-  const { version, page } = builder.build(key, target, at, oldest, bulk);
-  if (version > 0) images.push({ blkno, version, image: imageOf(page) });
+  if (version > 0) images.push({ blkno, version, image: imageOf(page, into) });
   else if (known !== INVALID_LSN) images.push({ blkno, version, image: EMPTY_VALUE });
 }
 
 /** The builder reuses its page buffer, so an image that is the page itself must be copied. */
-function imageOf(page: Readonly<Buffer>): Buffer {
-  const image = encodeImage(page);
-  return image.length === BLCKSZ ? Buffer.from(image) : image;
+function imageOf(page: Readonly<Buffer>, into?: Buffer): Buffer {
+  const image = encodeImage(page, into);
+  if (image !== page) return image;
+  if (!into) return Buffer.from(image);
+  into.set(image);
+  return into;
 }
 
 export function isControl(key: Buffer): boolean {

@@ -98,10 +98,13 @@ export class PageBuilder implements PageSource {
     return this.assemble(key, target, at, oldest, bulk, lastChange);
   }
 
-  /** LSN of the page's newest version from `oldest` to `at`; 0 if there is none. Throws like build(). */
-  newestVersion(key: VersionedKey, at: Lsn, oldest: Lsn): Lsn {
+  /**
+   * LSN of the page's newest version from `oldest` to `at`; 0 if there is none. `ahead`: the reader of a run of pages.
+   * Throws like build().
+   */
+  newestVersion(key: VersionedKey, at: Lsn, oldest: Lsn, ahead: ChainReader | null = null): Lsn {
     this.assertHeld(key, at);
-    return this.findNewest(key, at, oldest);
+    return this.findNewest(key, at, oldest, ahead);
   }
 
   /** Lists the versions that build() uses, newest first. Throws like build(). */
@@ -195,9 +198,9 @@ export class PageBuilder implements PageSource {
     return { page, version: newest, deltas };
   }
 
-  private findNewest(key: VersionedKey, at: Lsn, oldest: Lsn): Lsn {
-    const end = Buffer.from(key.endOf(oldest));
-    const [row, value] = this.db.range(key.newest(at), end, 1);
+  private findNewest(key: VersionedKey, at: Lsn, oldest: Lsn, ahead: ChainReader | null = null): Lsn {
+    const end = ahead ? ahead.end : Buffer.from(key.endOf(oldest));
+    const [row, value] = ahead ? ahead.take(key, at, oldest) : this.db.range(key.newest(at), end, 1);
     if (row && value) return newestInRow(row, value, at);
     this.unfetched.assertUnwritten(key, oldest);
     return this.copiedVersion(key, oldest, at) || this.inheritedVersion(key, oldest);

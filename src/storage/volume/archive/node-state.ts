@@ -6,6 +6,7 @@ import { setImmediate as turn, setTimeout as sleep } from 'node:timers/promises'
 import type { BaseSource } from '../../../archive/base/base-writer.js';
 import { DbError, isDbError } from '../../../base/errors.js';
 import type { Lsn } from '../../../engine/lsn.js';
+import { BLCKSZ } from '../../../engine/page/constants.js';
 import { baseRowsInSteps, type BaseImage, type BaseRow } from '../../../engine/pages/upkeep/base.js';
 import { contentsInSteps } from '../../../engine/pages/upkeep/base-contents.js';
 import type { RebuildStep } from '../../../engine/pages/upkeep/rebuild.js';
@@ -48,6 +49,8 @@ export class NodeState implements BaseSource {
   readonly copies: number | undefined;
   readonly request: BaseSource['request'];
   readonly archived: () => Promise<void>;
+  /** For the images of one step. */
+  private memory = Buffer.alloc(0);
   private owedMs = 0;
   private seenLsn: Lsn | undefined;
   private grownAtMs = -Infinity;
@@ -103,22 +106,33 @@ export class NodeState implements BaseSource {
 
   private async relation(run: PageRun, known: readonly Lsn[]): Promise<BaseImage[]> {
     const { striping } = this.pages.holdings;
-    if (!striping || !isStriped(run.fork)) return this.base.relation(run, known);
+    if (this.memory.length < run.count * BLCKSZ) this.memory = Buffer.allocUnsafeSlow(run.count * BLCKSZ);
+    if (!striping || !isStriped(run.fork)) return this.base.relation(run, known, this.memory);
     const images: BaseImage[] = [];
     for (const { group, first, count } of stripesOf(striping, run.relNumber, run.blkno, run.count)) {
       const stripe = { ...run, blkno: first, count };
       const versions = known.slice(first - run.blkno, first - run.blkno + count);
-      const own = await this.ownStripe(group, stripe, versions);
+      const own = await this.ownStripe(
+        group,
+        stripe,
+        versions,
+        this.memory.subarray((first - run.blkno) * BLCKSZ),
+      );
       images.push(...(own ?? (await this.options.holders.fetch(group, stripe, versions))));
     }
     return images;
   }
 
   /** Null if this node lacks the group, or its history at that LSN. It may drop the group during the read. */
-  private async ownStripe(group: number, run: PageRun, known: readonly Lsn[]): Promise<BaseImage[] | null> {
+  private async ownStripe(
+    group: number,
+    run: PageRun,
+    known: readonly Lsn[],
+    into: Buffer,
+  ): Promise<BaseImage[] | null> {
     if (this.pages.holdings.state(group) !== 'held') return null;
     try {
-      return await this.base.relation(run, known);
+      return await this.base.relation(run, known, into);
     } catch (err) {
       if (isDbError(err, 'PAGE_NOT_HERE') || isDbError(err, 'PAGE_GONE_BY_GC')) return null;
       throw err;

@@ -208,14 +208,16 @@ export class BaseService {
     return takeSteps(baseRowsInSteps(this.pages, at));
   }
 
-  /** `known`: versions of the run's pages that need not be sent; see basePages(). */
-  relation(run: PageRun, known: readonly Lsn[] = []): Promise<BaseImage[]> {
+  /** `known`: versions of the run's pages that need not be sent. For that and `into`, see basePages(). */
+  relation(run: PageRun, known: readonly Lsn[] = [], into?: Buffer): Promise<BaseImage[]> {
     const { pages, prefetcher } = this;
     return this.inTurns(run, (blkno, count) => {
+      const [versions, memory] = [
+        known.slice(blkno - run.blkno),
+        into?.subarray((blkno - run.blkno) * BLCKSZ),
+      ];
       const build = (): BaseImage[] =>
-        this.timed(() =>
-          basePages(pages, run, run.fork, blkno, count, run.lsn, known.slice(blkno - run.blkno)),
-        );
+        this.timed(() => basePages(pages, run, run.fork, blkno, count, run.lsn, versions, memory));
       return fetching(
         () => (prefetcher ? prefetcher.inBackground({ ...run, blkno, count }, build) : build()),
         run.blkno + run.count,
