@@ -57,11 +57,11 @@ export async function* exactSequences(
   }
 }
 
-/** Null: it is damaged. */
+/** Null: it is damaged, or is new and the disk had no room for its map. */
 async function readFirstPage(file: string, mapFile: string): Promise<Buffer | null> {
   await using data = await fs.open(file);
-  await using map = await fs.open(mapFile);
-  return readVerified(data.fd, map.fd, 0);
+  await using map = await unlessAbsent(fs.open(mapFile), null);
+  return map && readVerified(data.fd, map.fd, 0);
 }
 
 function tupleOf(page: Buffer): Buffer {
