@@ -2,7 +2,7 @@ import { Flags } from '@oclif/core';
 import { DevCommand } from '../../src/cli/dev-command.js';
 import { say } from '../../src/cli/run-dev.js';
 import { findCheckout } from '../../src/dev/git.js';
-import { reset, resetToEmpty, withStates, type Work } from '../../src/dev/undo.js';
+import { reset, resetSource, resetToEmpty, withStates, type Work } from '../../src/dev/undo.js';
 
 export default class DevReset extends DevCommand {
   static override summary =
@@ -29,6 +29,9 @@ export default class DevReset extends DevCommand {
       if (flags.empty) this.log(`database "${await resetToEmpty(work)}" of branch "${name}" is empty`);
       else this.log(`branch "${name}" is a new copy of "${await reset(work, flags.from)}"`);
     };
-    await withStates(findCheckout(), say, change, { allowsTemporary: flags.empty });
+    await withStates(findCheckout(), say, change, {
+      allowsTemporary: flags.empty,
+      sourceOf: flags.empty ? undefined : (ownership, key) => resetSource(ownership, key, flags.from),
+    });
   }
 }

@@ -21,13 +21,8 @@ export default class DevUndo extends DevCommand {
   async run(): Promise<void> {
     const { flags } = await this.parse(DevUndo);
     const options = { isDryRun: flags['dry-run'], dropsUnlogged: flags['empty-unlogged'] };
-    const { step, changes, laterChanges, previous } = await withStates(
-      findCheckout(),
-      say,
-      (work) => undo(work, options),
-      {
-        onlyReads: options.isDryRun,
-      },
+    const { step, changes, laterChanges, previous } = await withStates(findCheckout(), say, (work) =>
+      undo(work, options),
     );
     const [is, taken] = previous === null ? ['would be', 'to take back'] : ['is', 'taken back'];
     const lines = [

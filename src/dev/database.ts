@@ -1,5 +1,5 @@
 /** Finds the database of a checkout. Each `aurora dev` runs this, so it imports little and asks no daemon. */
-import { existsSync } from 'node:fs';
+import { existsSync, readdirSync } from 'node:fs';
 import path from 'node:path';
 import { BranchRegistry, identityOf, MAIN, type Branch } from '../cluster/branches/registry/registry.js';
 import { DEFAULT_DATABASE, urlsOf, type Connection, type Urls } from '../cluster/branches/url.js';
@@ -8,23 +8,17 @@ import { offerInstallation } from '../cluster/directory/installation.js';
 import { clusterLayout, homeLayout } from '../cluster/directory/layout.js';
 import { isBeingSetUp } from '../cluster/directory/lock.js';
 import { storagePid } from '../cluster/directory/running.js';
-import { jsonOrNull, readIfThere } from '../base/absent-files.js';
+import { currentDataDir } from '../compute/dirs.js';
+import { jsonOrNull, readIfThere, unlessAbsentNow } from '../base/absent-files.js';
 import { DbError } from '../base/errors.js';
 import { majorOf } from '../engine/majors.js';
 import { CHOICES_FILE, type Choices } from './choices.js';
 import type { Checkout } from './git.js';
+import { isInTurn, isUnusable } from './locks.js';
 import { gitBranchOf, helperPrefix, KEPT_SUFFIX } from './names.js';
 import { undisputed } from './owners.js';
 import { extensionMark, readyLinks } from './programs.js';
-import {
-  ALL,
-  clusterOf,
-  findProject,
-  hasCluster,
-  isBeingChanged,
-  prefixOf,
-  type Project,
-} from './project.js';
+import { clusterOf, findProject, hasCluster, prefixOf, type Project } from './project.js';
 import { noteDetachedUse, readClaims } from './records.js';
 import { runsHere } from '../cluster/records/runs-here.js';
 
@@ -62,13 +56,11 @@ export function readyDatabase(checkout: Checkout, choices: Choices): Ready | nul
   const { commonDir, head } = checkout;
   const project = findProject(commonDir);
   if (project?.commonDir !== commonDir || !project.hasRecords || !hasCluster(project)) return null;
-  if (!hasStorage(clusterOf(project))) return null;
-  // Another command may be creating or deleting its copy.
-  if (abandonedCopies(project).length > 0 && !isBeingChanged(project)) return null;
+  if (!hasStorage(clusterOf(project)) || abandonedCopies(project).length > 0) return null;
   const found =
     inheritedCopy(project) ?? lookUp(clusterOf(project), undisputed(readClaims(project), head)?.key);
   if (!found || !runsHere(found.directory) || lacksChoices(project, found, choices)) return null;
-  if (isBeingChanged(project, found.key) || isBeingChanged(project, ALL)) return null;
+  if (isUnusable(project, found.key)) return null;
   const links = readyLinks(project, found.directory);
   if (links === null || choices.extensions?.some((name) => !existsSync(extensionMark(links, name))))
     return null;
@@ -96,11 +88,14 @@ export function branchesOf(project: Project, prefix = prefixOf(project)): Found[
   );
 }
 
-/** The temporary copies whose commands were killed. */
+/** The temporary copies whose commands were killed. A command has its database's turn until it has the copy's lock. */
 export function abandonedCopies(project: Project): Found[] {
   return branchesOf(project, helperPrefix(prefixOf(project), 'temporary')).filter(
     ({ entry, directory }) =>
-      !entry.isProtected && !entry.name.endsWith(KEPT_SUFFIX) && !isBeingSetUp(clusterLayout(directory)),
+      !entry.isProtected &&
+      !entry.name.endsWith(KEPT_SUFFIX) &&
+      !isInTurn(project, /\.temporary-(\w*)/.exec(entry.name)![1]!) &&
+      !isBeingSetUp(clusterLayout(directory)),
   );
 }
 
@@ -146,8 +141,14 @@ export function inheritedDatabase(directory: string | undefined): Found | null {
 export const appliedFile = ({ directory }: Project, key: string): string =>
   path.join(directory, 'applied', key);
 
-export const appliedText = ({ entry }: Found, { allow, settings, databases }: Choices): string =>
-  JSON.stringify({ volumeId: entry.volumeId, allow, settings, databases });
+/** It includes what the data directory shows of them, so that a DROP DATABASE or an ALTER SYSTEM is noticed. */
+export function appliedText({ entry, directory }: Found, { allow, settings, databases }: Choices): string {
+  const inData = (name: string): string =>
+    path.join(currentDataDir(Cluster.use(directory, ({ manifest }) => manifest.computes[0]!.dir)), name);
+  const stored = settings && readIfThere(inData('postgresql.auto.conf'));
+  const oids = databases && unlessAbsentNow(() => readdirSync(inData('base')).sort(), []);
+  return JSON.stringify({ volumeId: entry.volumeId, allow, settings, databases, stored, oids });
+}
 
 export const lastApplied = (project: Project, key: string): Choices | null =>
   jsonOrNull<Choices>(readIfThere(appliedFile(project, key)));

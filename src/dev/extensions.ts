@@ -12,6 +12,7 @@ import { condaTool } from '../postgres/machine.js';
 import { DbError } from '../base/errors.js';
 import { majorOf } from '../engine/majors.js';
 import { CHOICES_FILE } from './choices.js';
+import { requireAlone } from './locks.js';
 import { extensionMark } from './programs.js';
 import type { Project, Say } from './project.js';
 
@@ -75,6 +76,7 @@ export async function programsWith(
       },
     );
   }
+  requireAlone(project);
   // Other Git branches may use what the present one has.
   const packages = PACKAGES.filter(({ has }) => [...wanted, ...available].some((name) => has.test(name)));
   const names = packages.map(({ conda }) => conda);

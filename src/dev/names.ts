@@ -15,6 +15,9 @@ export const detachedHead = (workTree: string): Head => `.detached${workTree && 
 export const gitBranchOf = (head: Head | undefined): string | null =>
   head === undefined || head.startsWith('.') ? null : head;
 
+export const digestOf = (text: string): string =>
+  createHash('sha256').update(text).digest('hex').slice(0, 32);
+
 /** `prefix` sets these branches apart from those that people create, and from other projects'. */
 export function branchNameOf(prefix: string, head: Head): string {
   try {
@@ -22,7 +25,7 @@ export function branchNameOf(prefix: string, head: Head): string {
     return prefix + head;
   } catch (err) {
     if (!isDbError(err, 'USAGE_BRANCH_NAME')) throw err;
-    return `${prefix}.${createHash('sha256').update(head).digest('hex').slice(0, 32)}`;
+    return `${prefix}.${digestOf(head)}`;
   }
 }
 

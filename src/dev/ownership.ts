@@ -15,7 +15,8 @@ import {
   usualDefault,
   workTrees,
 } from './git.js';
-import { branchNameOf, gitBranchOf, type Head } from './names.js';
+import { isInTurn, requireAlone } from './locks.js';
+import { branchNameOf, digestOf, gitBranchOf, type Head } from './names.js';
 import { settled, type Claim } from './owners.js';
 import { clusterOf, prefixOf, saveProject, type Project, type Say } from './project.js';
 import { detachedUseFile, readClaims, settingOf, valueOf, writeClaim } from './records.js';
@@ -28,7 +29,7 @@ export interface Ownership {
   readonly claims: readonly Claim[];
 }
 
-/** The caller holds the project's lock. Each step may be repeated after a crash. Throws USAGE_GIT. */
+/** The caller holds the lock of the records. Each step may be repeated after a crash. Throws USAGE_GIT. */
 export async function settle(stored: Project, say: Say): Promise<Ownership> {
   let project = stored.hasRecords ? stored : await recordByName(stored);
   const heads = allHeads(project.commonDir);
@@ -120,6 +121,7 @@ async function passOnDetached(project: Project, heads: readonly Head[]): Promise
 async function giveName(project: Project, { key, head }: Claim, say: Say): Promise<void> {
   const [former, name] = [lookUp(clusterOf(project), key)!.entry.name, branchNameOf(prefixOf(project), head)];
   if (former === name) return;
+  requireAlone(project);
   await freeName(project, name);
   await renameBranch(clusterOf(project), former, name);
   say(`branch "${former}" renamed to "${name}", like its Git branch`);
@@ -128,8 +130,16 @@ async function giveName(project: Project, { key, head }: Claim, say: Say): Promi
 /** Renames the database of an earlier Git branch of this name, which stays until it is pruned. */
 export async function freeName(project: Project, name: string): Promise<void> {
   const holder = branchesOf(project).find(({ entry }) => entry.name === name && entry.state === 'ready');
-  if (holder)
-    await renameBranch(clusterOf(project), name, withSuffix(name, `_former_${holder.key.slice(0, 8)}`));
+  if (!holder) return;
+  // Other commands find their databases by name.
+  requireAlone(project);
+  await renameBranch(clusterOf(project), name, withSuffix(name, `_former_${holder.key.slice(0, 8)}`));
+}
+
+/** Whether another command is preparing this branch: as a new database, or to replace one. */
+export function isBeingMade({ project, claims }: Ownership, { key, entry: { name } }: Found): boolean {
+  if (claims.some((claim) => claim.key === key)) return false;
+  return /_new_[0-9a-f]{8}$/.test(name) || isInTurn(project, digestOf(name));
 }
 
 export function databaseOf({ project, claims }: Ownership, head: Head | undefined): Found | null {

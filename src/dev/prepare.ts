@@ -13,6 +13,7 @@ import { isUnfinishedCluster, removeUnfinishedCluster } from '../cluster/files/n
 import type { NewBranch, NewBranchOptions } from '../cluster/manager/branches.js';
 import { ClusterManager } from '../cluster/manager/manager.js';
 import { freePort } from '../cluster/ports.js';
+import { isInterrupted } from '../cluster/replace/journal.js';
 import { shellWord } from '../base/shell-word.js';
 import { isEmptiedNotice } from '../engine/copies/unlogged.js';
 import { DbError, ignoring, isDbError, reworded } from '../base/errors.js';
@@ -31,23 +32,23 @@ import {
 } from './database.js';
 import { programsWith } from './extensions.js';
 import { gitBranches, usualDefault, type Checkout } from './git.js';
-import { branchNameOf, isHelper, type Head } from './names.js';
-import { databaseOf, freeName, parentFor, settle, type Ownership } from './ownership.js';
+import { ALL, inTurn, whileUnusable } from './locks.js';
+import { branchNameOf, digestOf, isHelper, type Head } from './names.js';
+import { databaseOf, freeName, isBeingMade, parentFor, settle, type Ownership } from './ownership.js';
 import { makeLinks } from './programs.js';
 import {
-  ALL,
   allProjects,
   clusterOf,
   hasCluster,
   hasRepository,
   prefixOf,
   saveProject,
-  whileUnusable,
   withProject,
+  withRecords,
   type Project,
   type Say,
 } from './project.js';
-import { noteDetachedUse, writeClaim } from './records.js';
+import { noteDetachedUse, readClaims, writeClaim } from './records.js';
 import { tryToCarry } from './unlogged.js';
 import { runsHere } from '../cluster/records/runs-here.js';
 
@@ -57,30 +58,33 @@ const SUSPEND_AFTER_MS = 15 * 60_000;
 export const managerOf = (project: Project): ClusterManager =>
   new ClusterManager(clusterOf(project), { handleSignals: true });
 
-/** Runs `work` with the checkout's database, while no other command changes the project. */
+/** Names another database that a command copies. `key`: that of its own. */
+export type SourceOf = (ownership: Ownership, key: string) => Found;
+
+/** Runs `work` with the checkout's database, while no other command changes or copies that, or its source. */
 export function withDatabase<T>(
   checkout: Checkout,
   choices: Choices,
   say: Say,
   work: (ready: Ready, ownership: Ownership) => T | Promise<T>,
+  sourceOf?: SourceOf,
 ): Promise<T> {
-  return withProject(checkout.commonDir, say, async (stored) => {
-    let ownership = await startProject(
-      stored.source ? stored : await createIfMissing(stored, choices, say),
-      say,
+  return withProject(checkout.commonDir, say, async (place) => {
+    let ownership = await withRecords(place, async (stored) =>
+      startProject(stored.source ? stored : await createIfMissing(stored, choices, say), say),
     );
     const { project } = ownership;
-    let found = inheritedCopy(project) ?? databaseOf(ownership, checkout.head);
-    if (!found) {
-      await createDatabase(ownership, checkout.head, choices, say);
-      ownership = await settle(project, say);
-      found = databaseOf(ownership, checkout.head)!;
-    }
+    const find = (): Found | null => inheritedCopy(project) ?? databaseOf(ownership, checkout.head);
+    if (!find()) ownership = await createDatabase(ownership, checkout.head, choices, say);
     noteDetachedUse(project, checkout);
-    const ready = await withPrograms(project, found, choices, say);
-    if (lacksChoices(project, ready, choices))
-      await whileUnusable(project, ready.key, () => applyOnce(project, ready, choices, say));
-    return work({ ...ready, ...lookUp(clusterOf(project), ready.key)! }, ownership);
+    const { key } = find()!;
+    return inTurn(project, [key, sourceOf?.(ownership, key).key ?? key], async () => {
+      await finishReplacements(project, say);
+      const ready = await withPrograms(project, find()!, choices, say);
+      if (lacksChoices(project, ready, choices))
+        await whileUnusable(project, key, () => applyOnce(project, ready, choices, say));
+      return work({ ...ready, ...find()! }, ownership);
+    });
   });
 }
 
@@ -142,12 +146,19 @@ export async function startStorage(project: Project, say: Say): Promise<void> {
       throw new DbError('CLUSTER_NOT_RUNNING', `cluster "${root}" is not running`, {
         hint: `Start it with: aurora start -D ${shellWord(root)}`,
       });
-    // Otherwise the next start of main would wait for every database that ran or slept before.
+    // Otherwise the next undo on main would wait for every database that ran or slept before.
     for (const branch of branchLayouts(clusterLayout(root)).filter(({ manifest }) => existsSync(manifest)))
       Cluster.use(branch.root, ({ manifest }) => manifest.setAutostart(undefined));
     await cluster.storage.start(undefined, { progress: onlyWarnings(say), warn: say });
   }
-  await cluster.finishReplacements({ warn: say });
+  await finishReplacements(project, say);
+}
+
+/** The command that had a turn before may have been killed. */
+async function finishReplacements(project: Project, say: Say): Promise<void> {
+  const root = clusterOf(project);
+  if (isInterrupted(root))
+    await (await import('../cluster/upgrade/interrupted.js')).finishInterrupted({ root, warn: say }, true);
 }
 
 export async function startDatabase(
@@ -157,9 +168,10 @@ export async function startDatabase(
 ): Promise<void> {
   if (runsHere(directory)) return;
   const cluster = managerOf(project);
+  // An undo in another work tree may just have stopped its branch.
   const start = (): Promise<unknown> =>
     key === MAIN
-      ? cluster.start({ progress: onlyWarnings(say), warn: say })
+      ? cluster.start({ progress: onlyWarnings(say), warn: say, skipsBranches: true })
       : cluster.forRunningBranch(entry.name, { warn: say });
   await whileUnusable(project, key, start).catch((err: unknown) => {
     if (!isDbError(err, 'CLUSTER_RUNNING')) withPortHint(directory)(err);
@@ -181,7 +193,8 @@ async function withPrograms(project: Project, found: Found, choices: Choices, sa
   const root = found.directory;
   const start = async (): Promise<string> => {
     await startDatabase(project, found, say);
-    return makeLinks(project, path.dirname(await findProgram('postgres', root)));
+    const bindir = path.dirname(await findProgram('postgres', root));
+    return withRecords(project, async () => makeLinks(project, bindir));
   };
   let links = await start();
   const bindir = await programsWith(choices.extensions ?? [], { project, root, links }, say);
@@ -195,34 +208,51 @@ async function withPrograms(project: Project, found: Found, choices: Choices, sa
   return { ...lookUp(clusterOf(project), found.key)!, project, links };
 }
 
-async function createDatabase(ownership: Ownership, head: Head, choices: Choices, say: Say): Promise<void> {
+async function createDatabase(
+  ownership: Ownership,
+  head: Head,
+  choices: Choices,
+  say: Say,
+): Promise<Ownership> {
   const { project, claims } = ownership;
   const { source, commonDir } = project;
   const parent = parentFor(ownership, head);
+  const record = (key: string | undefined): Promise<Ownership> =>
+    withRecords(project, async (stored) => {
+      if (key) await writeClaim(stored, head, { key, parent: parent.key });
+      return settle(stored, say);
+    });
   if (!source && parent.key === MAIN && !claims.some(({ key }) => key === MAIN)) {
     // Its data would be a copy of main anyway. Git keeps no record of a branch that has no commit yet.
     const branches = gitBranches(commonDir);
     const heir =
       usualDefault(commonDir, branches) ?? (branches.length === 1 ? branches[0] : project.defaultBranch);
-    if (head === heir) return writeClaim(project, head, { key: MAIN, parent: MAIN });
+    if (head === heir) return record(MAIN);
   }
   const [name, from] = [branchNameOf(prefixOf(project), head), source?.parent ?? parent.entry.name];
-  // After a crash, only its primary can tell where the WAL of a volume ends.
-  if (!source) await startDatabase(project, parent, say);
-  // If Git's directory is read-only, this fails before there is a database without an owner.
-  await writeClaim(project, head, { key: null, parent: parent.key });
-  await freeName(project, name);
-  const made = await createCopy(project, name, { parent: from, allowedDestinations: choices.allow }, say);
-  await tryToCarry(source ? null : parent.directory, made, say);
-  await writeClaim(project, head, { key: identityOf(made.branch), parent: parent.key });
-  const notice = made.notice.filter((line) => !isEmptiedNotice(line));
-  for (const line of [`branch "${name}" created from "${from}"`, ...notice]) say(line);
-  const isUsed = ({ key, entry }: Found): boolean =>
-    entry.name === name ||
-    isHelper(prefixOf(project), entry.name) ||
-    claims.some((claim) => claim.key === key);
-  if (!branchesOf(project).every(isUsed))
-    say('note: some branches have lost their Git branches. Delete them with: aurora dev prune');
+  return inTurn(project, [digestOf(name), ...(source ? [] : [parent.key])], async () => {
+    // Another command of this head may have been first.
+    if (readClaims(project).some((claim) => claim.head === head && claim.key)) return record(undefined);
+    await finishReplacements(project, say);
+    const original = source ? null : lookUp(clusterOf(project), parent.key)!;
+    // After a crash, only its primary can tell where the WAL of a volume ends.
+    if (original) await startDatabase(project, original, say);
+    // If Git's directory is read-only, this fails before there is a database without an owner.
+    await writeClaim(project, head, { key: null, parent: parent.key });
+    await freeName(project, name);
+    const made = await createCopy(project, name, { parent: from, allowedDestinations: choices.allow }, say);
+    await tryToCarry(original?.directory ?? null, made, say);
+    const notice = made.notice.filter((line) => !isEmptiedNotice(line));
+    for (const line of [`branch "${name}" created from "${from}"`, ...notice]) say(line);
+    const now = await record(identityOf(made.branch));
+    const isUsed = (found: Found): boolean =>
+      isHelper(prefixOf(project), found.entry.name) ||
+      now.claims.some(({ key }) => key === found.key) ||
+      isBeingMade(now, found);
+    if (!branchesOf(project).every(isUsed))
+      say('note: some branches have lost their Git branches. Delete them with: aurora dev prune');
+    return now;
+  });
 }
 
 /** Creates and starts a branch for commands. */

@@ -26,7 +26,7 @@ export function readyLinks(project: Project, root: string): string | null {
   return links !== null && existsSync(links) ? links : null;
 }
 
-/** The caller holds the project's lock. */
+/** The caller holds the lock of the records. */
 export function makeLinks(project: Project, bindir: string): string {
   const links = linksOf(project, bindir);
   if (existsSync(links)) return links;

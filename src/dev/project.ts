@@ -7,13 +7,13 @@ import { randomBytes } from 'node:crypto';
 import { existsSync, readdirSync, statSync } from 'node:fs';
 import path from 'node:path';
 import { clusterLayout } from '../cluster/directory/layout.js';
-import { developmentLock, isHeld, whileDeveloping } from '../cluster/directory/lock.js';
 import { makeDirectories } from '../cluster/files/new-directory.js';
 import { userData } from '../postgres/machine.js';
 import { jsonOrNull, readIfThere, unlessAbsentNow } from '../base/absent-files.js';
 import { DbError, isDbError, reworded } from '../base/errors.js';
 import { replaceFileNow } from '../base/replace-file.js';
 import { gitBranches, usualDefault } from './git.js';
+import { whileAlone, whileLocked, whileShared } from './locks.js';
 
 const ID_FILE = 'aurora-dev-id';
 const PATH_FILE = 'aurora-dev-path';
@@ -47,6 +47,8 @@ export interface Project {
   readonly locale?: string | undefined;
   readonly source?: Source;
 }
+
+type Place = Pick<Project, 'directory' | 'commonDir'>;
 
 /** Throws CLUSTER_DIR. */
 function projectsDirectory(): string {
@@ -125,41 +127,31 @@ export function findProject(commonDir: string): Project | null {
   return project && !isOfOther(project, commonDir) ? project : null;
 }
 
-/** The key that stands for all databases of a project. */
-export const ALL = 'all';
-
-/** Whether a command holds the lock of the project, or else that of its database with this key. */
-export function isBeingChanged({ id, directory }: Project, key?: string): boolean {
-  return isHeld(
-    developmentLock(clusterLayout(key === undefined ? path.dirname(directory) : directory), key ?? id),
-  );
-}
-
-/** Keeps new commands from a database that `work` starts, stops or replaces. The caller holds the project's lock. */
-export const whileUnusable = <T>({ directory }: Project, key: string, work: () => Promise<T>): Promise<T> =>
-  whileDeveloping(clusterLayout(directory), key, work);
-
-/** Runs `work` while no other command holds the lock of this directory: a project's, or that for new IDs. */
-export function whileLocked<T>(directory: string, work: () => Promise<T>): Promise<T> {
-  makeDirectories(path.dirname(directory), 0o700);
-  return whileDeveloping(clusterLayout(path.dirname(directory)), path.basename(directory), work);
-}
-
-/** Finds or creates a repository's project, and runs `work` while no other command changes that. */
+/** Finds or creates a repository's project, and runs `work` with its lock (locks.ts). `work` may be begun twice. */
 export async function withProject<T>(
   commonDir: string,
   say: Say,
-  work: (project: Project) => Promise<T>,
+  work: (place: Place) => Promise<T>,
+  isAlone = false,
 ): Promise<T> {
   const directory = await whileLocked(directoryOf('ids'), async () => claimDirectory(commonDir, say));
-  return whileLocked(directory, () => {
-    const project = readProject(directory) ?? saveProject(newProject(directory, commonDir));
-    return work(project.commonDir === commonDir ? project : saveProject({ ...project, commonDir }));
-  }).catch((err: unknown) => {
+  const run = (): Promise<T> => work({ directory, commonDir });
+  return (isAlone ? whileAlone : whileShared)(directory, run).catch((err: unknown) => {
     if (!isDbError(err, 'WIRE_VERSION') || readProject(directory)?.source) throw err;
     throw reworded(err, err.message, {
       hint: 'Another release has started these databases. Stop them, and try again: aurora dev stop',
     });
+  });
+}
+
+/** Runs `work` while no other command changes the project's record, or its records in Git. */
+export function withRecords<T>(
+  { directory, commonDir }: Place,
+  work: (project: Project) => Promise<T>,
+): Promise<T> {
+  return whileLocked(`${directory}-records`, () => {
+    const project = readProject(directory) ?? saveProject(newProject(directory, commonDir));
+    return work(project.commonDir === commonDir ? project : saveProject({ ...project, commonDir }));
   });
 }
 

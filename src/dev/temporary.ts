@@ -1,5 +1,4 @@
 /** The copy of a database that `aurora dev --temporary` gives to one command. */
-import { randomBytes } from 'node:crypto';
 import type { CreatedBranch } from '../cluster/branches/create/create.js';
 import { inheritUnlogged } from '../cluster/branches/create/inherit-unlogged.js';
 import { renameBranch, setExpiration } from '../cluster/branches/delete/delete.js';
@@ -10,15 +9,14 @@ import { lockSetUp } from '../cluster/directory/lock.js';
 import { localTime } from '../cluster/point-in-time/start.js';
 import { errorMessage } from '../base/errors.js';
 import { shellWord } from '../base/shell-word.js';
-import { formatLsn } from '../engine/lsn.js';
 import { applyChoices } from './apply.js';
 import { describe, lastApplied, lookUp, type Ready } from './database.js';
 import { makeEmpty } from './empty.js';
-import { helperPrefix, KEPT_SUFFIX } from './names.js';
+import { KEPT_SUFFIX } from './names.js';
 import { createCopy, deleteOwn } from './prepare.js';
-import { clusterOf, prefixOf } from './project.js';
+import { clusterOf } from './project.js';
 import { States } from './states.js';
-import { namedState, type Work } from './undo.js';
+import { namedState, temporaryOf, type Work } from './undo.js';
 import { TIMEOUT_MS, tryToCarry } from './unlogged.js';
 
 /**
@@ -41,7 +39,7 @@ export interface TemporaryCopy {
   readonly remove: (hasFailed: boolean) => Promise<void>;
 }
 
-/** The caller holds the project's lock. Throws DEV_UNKNOWN. */
+/** The caller has the database's turn. Throws DEV_UNKNOWN. */
 export async function temporaryCopy(
   work: Omit<Work, 'states'>,
   wanted: TemporaryOptions,
@@ -49,21 +47,22 @@ export async function temporaryCopy(
   const { ready, checkout, choices, say } = work;
   const { project, key, entry, directory } = ready;
   const root = clusterOf(project);
-  const name = helperPrefix(prefixOf(project), 'temporary', key) + randomBytes(4).toString('hex');
-  const { branch: parent, lsn } =
+  const state =
     wanted.state === undefined
       ? { branch: entry, lsn: null }
       : await States.use(project, ready, (states) => namedState({ ...work, states }, wanted.state!));
+  const [name, parent] = temporaryOf(ready, state);
   let unlock: (() => void) | undefined;
   let hasOwnRows = false;
   const options = {
-    parent: lsn === null ? parent.name : `${parent.name}@${formatLsn(lsn)}`,
+    parent,
     expiresAt: new Date(Date.now() + EXPIRES_MS),
     settings: { synchronous_commit: 'off' },
     allowedDestinations: choices.allow ?? entry.allowedDestinations,
     onDirectory: async (root: string) => void (unlock ??= await lockSetUp(clusterLayout(root))),
     onCreated: async (made: CreatedBranch) => {
-      hasOwnRows = wanted.state !== undefined && lsn === null && (await inheritUnlogged(made, TIMEOUT_MS));
+      hasOwnRows =
+        wanted.state !== undefined && state.lsn === null && (await inheritUnlogged(made, TIMEOUT_MS));
     },
   };
   const made = await createCopy(project, name, options, say);

@@ -1,19 +1,23 @@
 /** Undo, checkpoints, rollback and reset: each gives a database a copy of another state, and keeps the previous one. */
+import { randomBytes } from 'node:crypto';
 import { rm } from 'node:fs/promises';
 import type { CreatedBranch } from '../cluster/branches/create/create.js';
 import { inheritUnlogged } from '../cluster/branches/create/inherit-unlogged.js';
 import { withPrivateServer } from '../cluster/branches/private-server.js';
-import { setExpiration } from '../cluster/branches/delete/delete.js';
+import { renameBranch, setExpiration } from '../cluster/branches/delete/delete.js';
+import { rootOfBranch } from '../cluster/branches/registry/branch-directory.js';
 import { BranchRegistry, MAIN } from '../cluster/branches/registry/registry.js';
 import { inSession } from '../cluster/computes/own-session.js';
 import { sql } from '../cluster/computes/wire-sql.js';
 import { defaultServer } from '../cluster/default-server.js';
+import type { NewBranch } from '../cluster/manager/branches.js';
 import { Interrupt } from '../cluster/operation/interrupt.js';
 import { onlyWarnings } from '../cluster/operation/operation.js';
 import { Cluster } from '../cluster/records/cluster.js';
 import { restoreInPlace } from '../cluster/restore/in-place.js';
 import { restoreBranch } from '../cluster/restore/of-branch.js';
 import { DbError, errorMessage, isDbError, reworded } from '../base/errors.js';
+import { formatLsn } from '../engine/lsn.js';
 import { applyChoices, applyOnce } from './apply.js';
 import { readChoices, type Choices } from './choices.js';
 import {
@@ -27,16 +31,17 @@ import {
 } from './database.js';
 import { makeEmpty } from './empty.js';
 import type { Checkout } from './git.js';
+import { whileUnusable } from './locks.js';
 import { helperPrefix } from './names.js';
 import { settled } from './owners.js';
 import { databaseOf, parentOrDefault, type Ownership } from './ownership.js';
-import { deleteOwn, managerOf, startDatabase, withDatabase } from './prepare.js';
-import { clusterOf, prefixOf, whileUnusable, type Say } from './project.js';
+import { deleteOwn, managerOf, startDatabase, withDatabase, type SourceOf } from './prepare.js';
+import { clusterOf, prefixOf, type Say } from './project.js';
 import { readClaims } from './records.js';
 import { isGone, States, type State } from './states.js';
 import { beginStep, KEPT_MS, stepsDirectory, type Step } from './steps.js';
 import { isAny, type Changes } from './summary.js';
-import { carryUnlogged, TIMEOUT_MS, tryToCarry } from './unlogged.js';
+import { carryUnlogged, TIMEOUT_MS, tryToCarry, unloggedIn } from './unlogged.js';
 import { existingProject } from './upkeep.js';
 
 /** Each previous state takes up to a segment of WAL, besides its own changes. */
@@ -79,9 +84,10 @@ export interface Work {
 }
 
 interface WorkOptions {
-  /** The operation changes nothing, so it waits for no command of another work tree. */
+  /** The operation changes nothing, so it takes no lock. */
   readonly onlyReads?: boolean | undefined;
   readonly allowsTemporary?: boolean | undefined;
+  readonly sourceOf?: SourceOf | undefined;
 }
 
 /** Throws DEV_UNKNOWN, and USAGE_OPTION under `aurora dev --temporary`. */
@@ -89,7 +95,7 @@ export function withStates<T>(
   checkout: Checkout,
   say: Say,
   operation: (work: Work) => Promise<T>,
-  { onlyReads, allowsTemporary }: WorkOptions = {},
+  { onlyReads, allowsTemporary, sourceOf }: WorkOptions = {},
 ): Promise<T> {
   existingProject(checkout);
   const choices = readChoices(checkout.top);
@@ -105,7 +111,7 @@ export function withStates<T>(
   const ready = onlyReads ? readyDatabase(checkout, choices) : null;
   return ready
     ? work(ready, { project: ready.project, claims: settled(readClaims(ready.project)) })
-    : withDatabase(checkout, choices, say, work);
+    : withDatabase(checkout, choices, say, work, sourceOf);
 }
 
 /** Lists the checkpoints and the last `limit` steps, the oldest first. */
@@ -153,10 +159,14 @@ export async function undo(work: Work, { isDryRun = false, dropsUnlogged = false
   await flushWal(work);
   const last = await states.lastChange();
   const { step, changes } = last;
-  if (isDryRun) return { step, changes, laterChanges: await states.changesAfter(last), previous: null };
+  const state = (await states.before(step))!;
+  if (isDryRun) {
+    if (!dropsUnlogged) await rehearse(work, state);
+    return { step, changes, laterChanges: await states.changesAfter(last), previous: null };
+  }
   const previous = await replace(
     work,
-    (await states.before(step))!,
+    state,
     { title: `aurora dev undo (of ${step.id})`, undoes: step.id },
     keepingUnlogged(work, dropsUnlogged),
   );
@@ -168,6 +178,41 @@ export async function undo(work: Work, { isDryRun = false, dropsUnlogged = false
     return { step, changes: recount ?? changes, laterChanges: await now.changesAfter(last), previous };
   });
 }
+
+/** Throws as an undo would, if the present unlogged rows do not fit `state`. The end of a volume has its own. */
+async function rehearse(work: Work, state: State): Promise<void> {
+  const { ready, say } = work;
+  const root = rootOfBranch(clusterOf(ready.project), state.branch.name);
+  if (state.lsn === null || (await unloggedIn(root, state.lsn)).length === 0) return;
+  const made = await draftOf(work, state);
+  await carryUnlogged(ready.directory, made, say)
+    .catch(refusal('an undo would fail: '))
+    .finally(() => deleteOwn(ready.project, made.branch.name, say));
+}
+
+/** The name for a temporary copy of `state`, and its parent as `branch create` takes it. */
+export const temporaryOf = (
+  { project, key }: Ready,
+  { branch, lsn }: State,
+): [name: string, parent: string] => [
+  helperPrefix(prefixOf(project), 'temporary', key) + randomBytes(4).toString('hex'),
+  lsn === null ? branch.name : `${branch.name}@${formatLsn(lsn)}`,
+];
+
+/** Makes a stopped copy. If it still has its name when this command ends, the next one deletes it. */
+function draftOf({ ready, say }: Work, state: State): Promise<NewBranch> {
+  const [name, parent] = temporaryOf(ready, state);
+  return managerOf(ready.project).branches.create(name, { parent, start: false, warn: say });
+}
+
+const refusal =
+  (prefix: string) =>
+  (err: unknown): never => {
+    if (!isDbError(err, 'SQL_FAILED')) throw err;
+    throw reworded(err, prefix + err.message, {
+      hint: 'The data has not changed. To continue with empty unlogged tables, add --empty-unlogged.',
+    });
+  };
 
 /** Finds a checkpoint, or the state before a step. Throws DEV_UNKNOWN. */
 export async function namedState(
@@ -192,26 +237,17 @@ export async function rollBack(work: Work, name: string, dropsUnlogged: boolean)
 
 /** A state without unlogged rows of its own gets the present ones. */
 function keepingUnlogged({ ready, say }: Work, dropsUnlogged: boolean): OnCopy {
-  return async (made, hasOwnRows) => {
-    if (hasOwnRows) return;
+  return async (made, held) => {
     if (dropsUnlogged) return tryToCarry(null, made, say);
-    const kept = await carryUnlogged(ready.directory, made, say).catch((err: unknown) => {
-      if (!isDbError(err, 'SQL_FAILED')) throw err;
-      throw reworded(err, err.message, {
-        hint: 'Nothing has changed. To continue with empty unlogged tables, add --empty-unlogged.',
-      });
-    });
+    const kept = await carryUnlogged(ready.directory, made, say, { held }).catch(refusal(''));
     if (kept.length > 0)
-      say(
-        `note: unlogged tables have no history, and keep the rows that they have now, but none that are written from now on: ${kept.join(', ')}`,
-      );
+      say(`note: unlogged tables have no history, and keep their rows: ${kept.join(', ')}`);
   };
 }
 
-/** `from` is a Git branch, or a branch of the cluster. Default: the parent. Returns the source's name. Throws BRANCH_PROTECTED, DEV_UNKNOWN. */
-export async function reset(work: Work, from: string | undefined): Promise<string> {
-  const { ready, ownership, say } = work;
-  const { project } = ready;
+/** `from` is a Git branch, or a branch of the cluster. Default: the parent. Throws BRANCH_PROTECTED, DEV_UNKNOWN. */
+export function resetSource(ownership: Ownership, own: string, from: string | undefined): Found {
+  const { project } = ownership;
   const byName = (name: string): Found | undefined =>
     name === MAIN
       ? lookUp(clusterOf(project), MAIN)!
@@ -219,7 +255,7 @@ export async function reset(work: Work, from: string | undefined): Promise<strin
   const parent = (): Found | undefined =>
     project.source
       ? byName(project.source.parent)
-      : parentOrDefault(ownership, ownership.claims.find(({ key }) => key === ready.key)?.parent);
+      : parentOrDefault(ownership, ownership.claims.find(({ key }) => key === own)?.parent);
   // In an attached cluster, other branches may have data that the project's parent masks.
   const isOwn = from?.startsWith(prefixOf(project)) || (from === MAIN && !project.source);
   const source =
@@ -228,23 +264,26 @@ export async function reset(work: Work, from: string | undefined): Promise<strin
     throw new DbError('DEV_UNKNOWN', `"${from ?? project.source?.parent}" has no database`, {
       hint: 'List the databases with: aurora dev list',
     });
-  if (source.key === ready.key || (from === undefined && ready.key === MAIN))
+  if (source.key === own || (from === undefined && own === MAIN))
     throw new DbError(
       'BRANCH_PROTECTED',
-      `"${ready.entry.name}" ${from ? 'cannot be a copy of itself' : 'has no parent'}`,
+      `"${lookUp(clusterOf(project), own)!.entry.name}" ${from ? 'cannot be a copy of itself' : 'has no parent'}`,
       {
         hint: 'Name another Git branch with --from, or begin again without data: aurora dev reset --empty',
       },
     );
-  if (source.entry.name !== project.source?.parent) await startDatabase(project, source, say);
-  await replace(
-    work,
-    { branch: source.entry, lsn: null },
-    { title: `aurora dev reset${from === undefined ? '' : ` --from ${from}`}` },
-    async (made, hasOwnRows) =>
-      hasOwnRows
-        ? undefined
-        : tryToCarry(source.entry.name === project.source?.parent ? null : source.directory, made, say),
+  return source;
+}
+
+/** The caller has the turn of resetSource(). Returns that database's name. */
+export async function reset(work: Work, from: string | undefined): Promise<string> {
+  const { ready, ownership, say } = work;
+  const source = resetSource(ownership, ready.key, from);
+  const isOwn = source.entry.name !== ready.project.source?.parent;
+  if (isOwn) await startDatabase(ready.project, source, say);
+  const title = `aurora dev reset${from === undefined ? '' : ` --from ${from}`}`;
+  await replace(work, { branch: source.entry, lsn: null }, { title }, (made) =>
+    tryToCarry(isOwn ? source.directory : null, made, say),
   );
   return source.entry.name;
 }
@@ -270,7 +309,8 @@ export async function resetToEmpty(work: Work): Promise<string> {
 }
 
 /** Throws USAGE_BRANCH_NAME, BRANCH_EXISTS. */
-export async function createCheckpoint({ ready, say }: Work, name: string): Promise<void> {
+export async function createCheckpoint(work: Work, name: string): Promise<void> {
+  const { ready, say } = work;
   const { project, key, entry } = ready;
   if (!/^[\p{L}\d][\p{L}\d_-]{0,49}$/u.test(name))
     throw new DbError('USAGE_BRANCH_NAME', `invalid checkpoint name "${name}"`, {
@@ -280,14 +320,11 @@ export async function createCheckpoint({ ready, say }: Work, name: string): Prom
     throw new DbError('BRANCH_EXISTS', `checkpoint "${name}" already exists`, {
       hint: `Choose another name, or delete it first: aurora dev checkpoint --delete ${name}`,
     });
-  const branch = helperPrefix(prefixOf(project), 'checkpoint', key) + name;
-  const made = await managerOf(project).branches.create(branch, {
-    parent: entry.name,
-    start: false,
-    warn: say,
-  });
+  // Other work trees can use it as soon as it has its name.
+  const made = await draftOf(work, { branch: entry, lsn: null });
   await tryToCarry(ready.directory, made, say);
   await removeCaches(made.root);
+  await renameBranch(made.root, made.branch.name, helperPrefix(prefixOf(project), 'checkpoint', key) + name);
 }
 
 /** Throws DEV_UNKNOWN. */
@@ -303,27 +340,29 @@ function usableCheckpoints({
   ownership,
 }: Pick<Work, 'ready' | 'ownership'>): (Found & { name: string })[] {
   const all = [ready.key, parentOrDefault(ownership, undefined).key].flatMap((key) =>
-    checkpointsOf(ready, key),
+    checkpointsOf(ready, key).filter(({ entry }) => entry.state === 'ready'),
   );
   return all.filter((one) => one === all.find(({ name }) => name === one.name));
 }
 
 function checkpointsOf({ project }: Ready, key: string): (Found & { name: string })[] {
   const prefix = helperPrefix(prefixOf(project), 'checkpoint', key);
-  const all = branchesOf(project, prefix).filter(({ entry }) => entry.state === 'ready');
-  return all.map((found) => ({ ...found, name: found.entry.name.slice(prefix.length) }));
+  return branchesOf(project, prefix).map((found) => ({
+    ...found,
+    name: found.entry.name.slice(prefix.length),
+  }));
 }
 
 function unknown(message: string): DbError {
   return new DbError('DEV_UNKNOWN', message, { hint: 'List its states with: aurora dev history' });
 }
 
-/** `hasOwnRows`: it is a copy of the end of a stopped volume, and has its unlogged rows. */
-type OnCopy = (made: CreatedBranch, hasOwnRows: boolean) => Promise<void>;
+/** What it adds to `held` lasts until the database is replaced. */
+type OnCopy = (made: CreatedBranch, held: AsyncDisposableStack) => Promise<void>;
 
 /**
  * Gives the database a copy of `state`, and returns the name by which a rollback finds the previous one. If `onCopy`
- * fails, the database stays as it was.
+ * fails, the database stays as it was. It is not called for the end of another, stopped volume, which has its own unlogged rows.
  */
 async function replace(
   work: Work,
@@ -340,13 +379,17 @@ async function replace(
     replaces: true,
   });
   let hasOwnRows = false;
+  await using held = new AsyncDisposableStack();
   const options = {
     root: clusterOf(project),
     preserveAs: helperPrefix(prefixOf(project), 'state', key) + id,
     onCreated: async (made: CreatedBranch) => {
       hasOwnRows = state.lsn === null && (await inheritUnlogged(made, TIMEOUT_MS));
     },
-    onCopy: (made: CreatedBranch) => onCopy(made, hasOwnRows).then(() => note('copiedMs')),
+    onCopy: async (made: CreatedBranch) => {
+      if (!hasOwnRows || state.branch === entry) await onCopy(made, held);
+      note('copiedMs');
+    },
     timeoutMs: TIMEOUT_MS,
     progress: onlyWarnings(say),
   };

@@ -11,12 +11,12 @@ import { unlessAbsent } from '../base/absent-files.js';
 import { DbError, fallBackTo, isDbError } from '../base/errors.js';
 import { branchesOf, hasStorage, isTemporary, lookUp, type Found } from './database.js';
 import type { Checkout } from './git.js';
+import { ALL, whileAlone, whileUnusable } from './locks.js';
 import { gitBranchOf, isHelper, KEPT_SUFFIX } from './names.js';
 import { settled } from './owners.js';
-import type { Ownership } from './ownership.js';
+import { isBeingMade, type Ownership } from './ownership.js';
 import { deleteOwn, managerOf, startProject, startStorage } from './prepare.js';
 import {
-  ALL,
   allProjects,
   clusterOf,
   directoryOf,
@@ -27,9 +27,8 @@ import {
   readProject,
   repositoryOf,
   saveProject,
-  whileLocked,
-  whileUnusable,
   withProject,
+  withRecords,
   type Project,
   type Say,
   type Source,
@@ -87,9 +86,16 @@ function whileRunning<T>(
   checkout: Checkout,
   say: Say,
   work: (ownership: Ownership) => Promise<T>,
+  isAlone = false,
 ): Promise<T> {
   existingProject(checkout);
-  return withProject(checkout.commonDir, say, async (project) => work(await startProject(project, say)));
+  const start = (project: Project): Promise<Ownership> => startProject(project, say);
+  return withProject(
+    checkout.commonDir,
+    say,
+    async (place) => work(await withRecords(place, start)),
+    isAlone,
+  );
 }
 
 /** Lists main, if it is the project's, and the branches that are or were a head's, by name. */
@@ -100,9 +106,10 @@ function databasesOf(project: Project): Found[] {
 }
 
 export function listBranches(checkout: Checkout, say: Say): Promise<DevBranch[]> {
-  return whileRunning(checkout, say, async ({ project, claims }) => {
+  return whileRunning(checkout, say, async (ownership) => {
+    const { project, claims } = ownership;
     const listed: DevBranch[] = [];
-    for (const { key, entry } of databasesOf(project)) {
+    for (const { key, entry } of databasesOf(project).filter((one) => !isBeingMade(ownership, one))) {
       const head = claims.find((claim) => claim.key === key)?.head;
       const details = await managerOf(project).branches.get(entry.name, { warn: say });
       const parent = lookUp(clusterOf(project), claims.find((claim) => claim.key === key)?.parent)?.entry
@@ -163,7 +170,7 @@ export function stopProject(checkout: Checkout, say: Say): Promise<boolean> {
     for (const { directory } of running) await stopComputes(directory);
     return running.length > 0;
   };
-  return whileLocked(project.directory, () => whileUnusable(project, ALL, stop));
+  return whileAlone(project.directory, () => whileUnusable(project, ALL, stop));
 }
 
 export function listProjects(): DevProject[] {
@@ -193,7 +200,7 @@ export function pruneBranches(
   say: Say,
   onDeleted: (name: string) => void,
 ): Promise<void> {
-  return whileRunning(checkout, say, async ({ project, claims }) => {
+  const prune = async ({ project, claims }: Ownership): Promise<void> => {
     const prefix = prefixOf(project);
     const protectedKeys = branchesOf(project).flatMap(({ key, entry }) => (entry.isProtected ? key : []));
     const used = [MAIN, ...claims.flatMap(({ key }) => key ?? [])];
@@ -217,7 +224,8 @@ export function pruneBranches(
     }
     for (const key of await unlessAbsent(fs.readdir(stepsDirectory(project)), []))
       if (!kept.includes(key)) await fs.rm(stepsDirectory(project, key), { recursive: true });
-  });
+  };
+  return whileRunning(checkout, say, prune, true);
 }
 
 /** Throws DEV_UNKNOWN. */
@@ -234,7 +242,7 @@ export function projectToDestroy(which: string | Checkout): Project {
 
 /** In a cluster that the project has only named, this deletes its branches and nothing else. */
 export function destroyProject({ id, directory }: Project, say: Say): Promise<void> {
-  return whileLocked(directory, async () => {
+  return whileAlone(directory, async () => {
     const project = readProject(directory);
     if (!project) throw noProject(`project "${id}"`);
     if (!project.source) await whileUnusable(project, ALL, () => destroyCluster(clusterOf(project)));
@@ -261,14 +269,15 @@ export async function attachProject({ commonDir }: Checkout, wanted: Source, say
   await cluster.admitCommand({ createsFiles: true });
   await cluster.forBranch(source.parent);
   source.database ??= await onlyDatabase(cluster, source.parent, say);
-  await withProject(commonDir, say, async (project) => {
+  const attach = async (project: Project): Promise<void> => {
     const isSame = project.source?.cluster === source.cluster;
     if (!isSame && hasCluster(project) && (!project.source || branchesOf(project).length > 0))
       throw new DbError('CLUSTER_NOT_EMPTY', `this repository has databases in "${clusterOf(project)}"`, {
         hint: 'Delete them first, with: aurora dev destroy --force',
       });
     saveProject({ ...project, source });
-  });
+  };
+  await withProject(commonDir, say, (place) => withRecords(place, attach), true);
 }
 
 /** The database that has the parent's data; undefined: the parent's URL names it. Throws USAGE_OPTION. */

@@ -49,6 +49,8 @@ import { lastStartOf } from './last-start.js';
 const DEVELOPMENT_HISTORY = { timeMs: 7 * 86_400_000, bytes: 4 * 2 ** 30 };
 
 export interface StartOptions extends OperationRequest {
+  /** Main starts without the branches that were running before. */
+  skipsBranches?: boolean;
   /** Listen on this port from now on. */
   port?: number | undefined;
   /** Listen on these addresses from now on. */
@@ -110,10 +112,8 @@ export async function startCluster(options: StartOptions): Promise<Started> {
         const isKnown = isDbError(err, 'CLUSTER_RUNNING') || (isDbError(err, 'CLUSTER_DENIED') && err.hint);
         throw (isKnown ? null : unwritableForStart(layout, manifest)) ?? err;
       });
-    if (manifest.volume.isBranch) {
-      assertHomeRuns(layout);
-      return start();
-    }
+    if (manifest.volume.isBranch) assertHomeRuns(layout);
+    if (manifest.volume.isBranch || options.skipsBranches) return start();
     const startBranches = (wait: boolean): Promise<boolean> =>
       autostartBranches(manifest, { wait, progress, signal: hooks?.signal }, (root, settings) =>
         startCluster({ root, settings, timeoutMs, enough, wait, hooks }),

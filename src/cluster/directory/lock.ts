@@ -121,20 +121,19 @@ const DEVELOPMENT_WAIT_MS = 600_000;
 export const developmentLock = ({ run }: ClusterLayout, name: string): string =>
   path.join(run, `${name}.lock`);
 
-/** Runs `work` as the only `aurora dev` with this lock. `projects`: their common directory. Throws CLUSTER_BUSY. */
-export function whileDeveloping<T>(
+/**
+ * Takes a lock of `aurora dev`, which excludes all other holders, or with `isShared` only those without it. `projects`:
+ * their common directory. Throws CLUSTER_BUSY.
+ */
+export async function lockDevelopment(
   projects: ClusterLayout,
   name: string,
-  work: () => Promise<T>,
-): Promise<T> {
+  isShared = false,
+): Promise<Disposable> {
   const file = path.basename(developmentLock(projects, name));
-  return whileAlone(
-    projects,
-    file,
-    'is being changed by another "aurora dev"',
-    work,
-    retryFor(DEVELOPMENT_WAIT_MS),
-  );
+  const otherwise = 'is being changed by another "aurora dev"';
+  const db = await lock(projects, file, otherwise, retryFor(DEVELOPMENT_WAIT_MS), isShared);
+  return { [Symbol.dispose]: () => db.close() };
 }
 
 const SET_UP_LOCK = 'set-up.lock';
@@ -209,13 +208,14 @@ async function lock(
   file: string,
   otherwise: string,
   mayRetry: () => Promise<boolean>,
+  isShared = false,
 ): Promise<Database.Database> {
   assertOwner(layout);
   makeSubdirectory(layout.run, 0o700);
   const db = openSqlite(path.join(layout.run, file), { timeout: 0 });
   try {
     for (;;) {
-      const cause = tryLock(db);
+      const cause = tryLock(db, isShared);
       if (cause === null) return db;
       if (await mayRetry()) continue;
       throw new DbError('CLUSTER_BUSY', `cluster "${layout.root}" ${otherwise}`, {
@@ -233,9 +233,10 @@ async function lock(
  * Takes the lock until the database is closed, and returns null; or returns SQLite's error when another
  * process holds it.
  */
-function tryLock(db: Database.Database): unknown {
+function tryLock(db: Database.Database, isShared: boolean): unknown {
   try {
-    db.exec('begin exclusive');
+    // Unlike BEGIN, a savepoint can be repeated after the read has failed.
+    db.exec(isShared ? 'savepoint s; select 1 from sqlite_schema' : 'begin exclusive');
     return null;
   } catch (cause) {
     if ((cause as { code?: string }).code !== 'SQLITE_BUSY') throw cause;

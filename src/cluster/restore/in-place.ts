@@ -61,6 +61,8 @@ export interface KeptState {
   readonly keptAt: string;
 }
 
+type Turn = <T>(work: () => Promise<T>) => Promise<T>;
+
 /** As restoreInPlace(), to a name, a time or an LSN as the user has written it. */
 export function restoreMain(operation: Operation, text: string): Promise<RestoredInPlace> {
   return Interrupt.during(operation.cancellation, async ({ signal: stop }) => {
@@ -73,27 +75,35 @@ export function restoreMain(operation: Operation, text: string): Promise<Restore
 export async function restoreInPlace(options: RestoreOptions): Promise<RestoredInPlace> {
   const { root: home, to, stop } = options;
   return withCluster({ ...options, warn: options.progress }, async (context) => {
-    return whileChanging(context.layout, async () => {
-      stop.throwIfAborted();
-      await syncBranches(home);
-      if (isInterrupted(home)) await withStorage(context, () => finishReplacements(context));
+    const locked: Turn = (work) =>
+      whileChanging(context.layout, async () => {
+        stop.throwIfAborted();
+        await syncBranches(home);
+        if (isInterrupted(home)) await withStorage(context, () => finishReplacements(context));
+        return work();
+      });
+    // `onCopy` may take long, so the lock is then held only for the steps before and after it.
+    const [whole, step]: [Turn, Turn] = options.onCopy
+      ? [(work) => work(), locked]
+      : [locked, (work) => work()];
+    return whole(async () => {
       const keptAs = options.preserveAs ?? freeName(home);
       const old = KeptVolumes.use(home, (kept) => kept.all.find(({ name }) => name === to));
       if (old) {
         await requireAllHere(context);
-        const running = await bringBack(context, old, keptAs);
+        const running = await step(() => bringBack(context, old, keptAs));
         return { lsn: null, keptAs, running };
       }
       const found = typeof to === 'string' ? branchOf(home, to) : null;
       const temporary = freeName(home).replace(PREFIX, 'restoring-');
-      const planned = { identity: MAIN, ...(!found && { temporary }), isLocked: true };
+      const planned = { identity: MAIN, ...(!found && { temporary }), isLocked: !options.onCopy };
       return replaceVolume(context, planned, async (journal) => {
         const { branch: next, clockWarning } = found
           ? { branch: found, clockWarning: null }
-          : await branchAt(context, to as BranchAt, temporary, options);
+          : await branchAt(context, to as BranchAt, temporary, options, step);
         stop.throwIfAborted();
-        const { timeline, notice, running } = await withStorage(context, () =>
-          changeMain(context, journal, { next, aside: keptAs }),
+        const { timeline, notice, running } = await step(() =>
+          withStorage(context, () => changeMain(context, journal, { next, aside: keptAs })),
         );
         const lsn = found ? null : next.lsn;
         return { lsn, keptAs, timeline, notice, running, ...(clockWarning && { clockWarning }) };
@@ -168,8 +178,9 @@ async function branchAt(
   from: BranchAt,
   name: string,
   { onCreated, onCopy, stop }: RestoreOptions,
+  step: Turn,
 ): Promise<CreatedBranch> {
-  const made = await makeBranch(root, { root, name, from, stop, progress, onCreated });
+  const made = await step(() => makeBranch(root, { root, name, from, stop, progress, onCreated }));
   await onCopy?.(made);
   const { lsn, committedAt } = made.branch;
   const newest = committedAt === null ? '' : `; its newest commit is of ${localTime(committedAt)}`;

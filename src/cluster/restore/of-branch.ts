@@ -89,13 +89,13 @@ export async function restoreBranch(options: RestoreBranchOptions): Promise<Rest
     const planned = { identity: identityOf(first.old), temporary, isLocked: false };
     return replaceVolume(context, planned, async (journal) => {
       const prepared = await prepare(context, first, temporary, options);
+      if (prepared) await options.onCopy?.(prepared);
       return whileChanging(layout, () =>
         whileResetting(layout, async () => {
           const plan = planOf(home, options, temporary);
           assertSameBranch(first, plan);
           await assertUnused(plan.oldRoot);
           const made = prepared ?? (await makeBranch(home, wishesOf(context, plan, temporary, options)));
-          await options.onCopy?.(made);
           return exchange(context, journal, plan, made, options);
         }),
       );
@@ -170,8 +170,8 @@ function wishesOf(
 }
 
 /**
- * Makes the new volume if it needs a password or init SQL. That may take long, so it comes before the locks,
- * and the branch serves its clients meanwhile. Null: it needs neither.
+ * Makes the new volume if it needs a password, init SQL or `onCopy`. That may take long, so it comes before the locks,
+ * and the branch serves its clients meanwhile. Null: it needs none of them.
  */
 async function prepare(
   context: Context,
@@ -181,8 +181,13 @@ async function prepare(
 ): Promise<CreatedBranch | null> {
   if (options.initSql !== undefined) await assertInitSql(options.initSql);
   const initSql = initSqlFor(plan, options.initSql);
-  if (initSql === undefined && !plan.old.password) return null;
+  const isSetUp = initSql !== undefined || plan.old.password !== undefined;
+  if (!isSetUp && !options.onCopy) return null;
   await assertUnused(plan.oldRoot);
+  if (!isSetUp)
+    return whileChanging(context.layout, () =>
+      makeBranch(context.root, wishesOf(context, plan, name, options)),
+    );
   const { createAndSetUp } = await import('../branches/create/set-up.js');
   const { root: home, timeoutMs, cancellation } = context;
   // A kept state has the branch's password of the time in its history, and a new one at its end.

@@ -8,8 +8,8 @@ import type { OperationRequest } from '../operation/operation.js';
 import { rebuildParagraphs } from './rebuilds.js';
 import { recover } from './upgrade.js';
 
-/** Returns false if another command is changing something, or the cluster is stopped. Throws as finishReplacements(). */
-export function finishInterrupted(request: OperationRequest): Promise<boolean> {
+/** Returns false if the cluster is stopped, or if another command is changing something and `waits` is false. Throws as finishReplacements(). */
+export function finishInterrupted(request: OperationRequest, waits = false): Promise<boolean> {
   return withCluster(request, async (context) => {
     const { root, layout, manifest, warn } = context;
     const isStopped =
@@ -24,9 +24,9 @@ export function finishInterrupted(request: OperationRequest): Promise<boolean> {
       for (const text of rebuildParagraphs(finished?.cautions ?? [])) warn(text);
     };
     try {
-      await whileChanging(layout, finish, 0);
+      await whileChanging(layout, finish, waits ? undefined : 0);
     } catch (err) {
-      if (hasLock || !isDbError(err, 'CLUSTER_BUSY')) throw err;
+      if (hasLock || waits || !isDbError(err, 'CLUSTER_BUSY')) throw err;
     }
     return hasLock;
   });
