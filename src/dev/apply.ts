@@ -48,8 +48,17 @@ export async function applyChoices(
     return (await sql(wire, `select current_setting('${RECORD}', true)`))[0]![0];
   });
   const before = jsonOrNull<Record<string, unknown>>(record ?? '') ?? {};
+  const differing = async (): Promise<string[]> => {
+    const query = 'select lower(name), setting from pg_file_settings order by seqno';
+    const stored = Object.fromEntries(
+      await inSession(defaultServer(directory)!, null, (wire) => sql(wire, query)),
+    );
+    const plain = (value: unknown): string => String(value).replace(/[" ]/g, '');
+    return Object.keys(settings).filter((name) => plain(stored[name]) !== plain(settings[name]));
+  };
+  const lost = choices.settings ? await differing() : [];
   const changes = Object.keys({ ...before, ...settings })
-    .filter((name) => before[name] !== settings[name])
+    .filter((name) => before[name] !== settings[name] || lost.includes(name))
     .map((name) => ({ name, value: settings[name]?.toString() ?? null }));
   if (changes.length === 0) return;
   const set = (record: object, ...more: SettingChange[]): Promise<{ restart: string[] }> =>
@@ -67,12 +76,7 @@ export async function applyChoices(
     await computes.stop('primary', { warn: say });
     await computes.start('primary', { warn: say });
     // If it runs out of memory, for example, a start returns to the last value that worked.
-    const query = 'select lower(name), setting from pg_file_settings order by seqno';
-    const stored = Object.fromEntries(
-      await inSession(defaultServer(directory)!, null, (wire) => sql(wire, query)),
-    );
-    const plain = (value: unknown): string => String(value).replace(/[" ]/g, '');
-    const [refused] = tried.find(([name, value]) => plain(stored[name]) !== plain(value)) ?? [];
+    const [refused] = await differing();
     if (refused)
       withFileHint(new DbError('USAGE_SETTING', `PostgreSQL could not start with this "${refused}"`));
   }

@@ -19,8 +19,11 @@ const BATCH_RECORDS = 256;
 /** No more WAL of one command is read, so that the history stays quick. */
 const READ_BYTES_MAX = 32 * 2 ** 20;
 const OPERATION = 0x70;
-/** The files of pg_statistic, pg_statistic_ext_data and their TOAST tables. After VACUUM FULL, ANALYZE counts as a change. */
-const STATISTICS = [2619, 2840, 3429, 3430];
+/**
+ * The files of pg_statistic, pg_statistic_ext_data and their TOAST tables, and of pg_shdepend, which changes only along
+ * with another catalog. After VACUUM FULL, ANALYZE counts as a change.
+ */
+const IGNORED = [2619, 2840, 3429, 3430, 1214];
 
 interface Transaction {
   readonly files: Tally['files'];
@@ -49,7 +52,7 @@ class ChangeFinder {
     this.open.set(xid, transaction);
     const change = rowsChangedBy(rec);
     if (rmid === Rmgr.Sequence) transaction.hasSequence = true;
-    else if (change && !STATISTICS.includes(blocks[0]!.relNumber))
+    else if (change && !IGNORED.includes(blocks[0]!.relNumber))
       add(transaction.files, `${blocks[0]!.dbOid}/${blocks[0]!.relNumber}`, ...change);
   }
 
@@ -58,10 +61,12 @@ class ChangeFinder {
     const parts = xids.flatMap((xid) => this.open.get(xid) ?? []);
     for (const [file, rows] of parts.flatMap((part) => [...part.files]))
       for (const kind of ['inserted', 'updated', 'deleted'] as const) add(files, file, kind, rows[kind]);
+    const hasSequence = parts.some((part) => part.hasSequence);
+    this.tally.hasSequences ||= hasSequence;
     if (xidPrecedes(xids[0]!, this.firstXid)) this.tally.isComplete = false;
     else if (parts.some((part) => part.files.size > 0)) return;
     // nextval() writes a record only now and then, so sequences are not listed beside rows.
-    else if (parts.some((part) => part.hasSequence)) others.add('sequences');
+    else if (hasSequence) others.add('sequences');
     // Changes of unlogged tables have no records.
     else others.add(UNLOGGED);
   }

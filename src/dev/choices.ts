@@ -41,31 +41,31 @@ const isTemplate = (value: unknown): boolean =>
   value.search(PLACEHOLDER) >= 0 &&
   !/[^ -~]|["'`$\\]/.test(value.replace(PLACEHOLDER, ''));
 
-const KEYS: Readonly<Record<keyof Choices, readonly [expected: string, (value: unknown) => boolean]>> = {
+/** With `isEntry`, the value is an object, and that checks each of its entries. */
+type Rule = [
+  expected: string,
+  isValid: (value: unknown) => boolean,
+  isEntry?: (name: string, value: unknown) => boolean,
+];
+
+const KEYS: Readonly<Record<keyof Choices, Rule>> = {
   postgresVersion: [`the number ${VERSIONS.join(' or ')}`, (value) => VERSIONS.includes(value)],
   locale: ['the name of a locale, such as "en_US.UTF-8"', (value) => isText(value, /^\w[\w.@-]*$/)],
   extensions: ['a list of names, such as ["vector"]', (value) => isList(value, /^\w[\w-]{0,62}$/)],
   allow: ['a list of servers, such as ["db.example.org:5432"]', (value) => isList(value, /./)],
   settings: [
     'an object such as {"work_mem": "64MB"}, with names in lower case, and strings, numbers or booleans as values',
-    (value) =>
-      isObject(value) &&
-      Object.entries(value).every(
-        ([name, one]) =>
-          /^[a-z_][a-z\d_.]*$/.test(name) && ['string', 'number', 'boolean'].includes(typeof one),
-      ),
+    isObject,
+    (name, one) => /^[a-z_][a-z\d_.]*$/.test(name) && ['string', 'number', 'boolean'].includes(typeof one),
   ],
   databases: ['a list of names, such as ["shadow"]', (value) => isList(value, /^\w[\w-]{0,62}$/)],
   variables: [
     `an object such as {"DB_HOST": "PGHOST", "DB_ADDRESS": "\${PGHOST}:\${PGPORT}"}. Its keys are new names or DATABASE_URL, and its values use ${VARIABLES.join(', ')}, in ASCII text without quotes or backslashes`,
-    (value) =>
-      isObject(value) &&
-      Object.entries(value).every(
-        ([name, of]) =>
-          /^(?!PATH$|AURORA_)[A-Za-z_]\w*$/.test(name) &&
-          (!isVariable(name) || name === 'DATABASE_URL') &&
-          (isVariable(of) || isTemplate(of)),
-      ),
+    isObject,
+    (name, of) =>
+      /^(?!PATH$|AURORA_)[A-Za-z_]\w*$/.test(name) &&
+      (!isVariable(name) || name === 'DATABASE_URL') &&
+      (isVariable(of) || isTemplate(of)),
   ],
 };
 
@@ -89,8 +89,10 @@ function checked(parsed: unknown): Choices {
   if (!isObject(parsed)) throw new Error('it is not a JSON object');
   for (const [key, value] of Object.entries(parsed)) {
     if (!Object.hasOwn(KEYS, key)) throw new Error(`unrecognized key "${key}"`);
-    const [expected, isValid] = KEYS[key as keyof Choices];
+    const [expected, isValid, isEntry] = KEYS[key as keyof Choices];
     if (!isValid(value)) throw new Error(`"${key}" must be ${expected}`);
+    for (const [name, one] of isEntry ? Object.entries(value as object) : [])
+      if (!isEntry!(name, one)) throw new Error(`invalid entry "${name}": "${key}" must be ${expected}`);
   }
   const { allow } = parsed as Choices;
   return { ...parsed, allow: allow && checkedDestinations(allow) };

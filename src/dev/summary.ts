@@ -1,9 +1,23 @@
 /** Names the tables of the files that changes.ts has counted, by the catalogs of that time, and puts changes into words. */
-import { currentRows, mappedCatalog, nameAt, rowsOf, type CatalogSource } from '../engine/copies/catalog.js';
+import {
+  commitTest,
+  currentRows,
+  isCurrent,
+  mappedCatalog,
+  nameAt,
+  rowsOf,
+  tuplesOf,
+  type CatalogSource,
+} from '../engine/copies/catalog.js';
 import { CLASS_AT, quoted } from '../engine/copies/unlogged.js';
 import { majorOf, type OfMajorVersion } from '../engine/majors.js';
 
-const [PG_CLASS, PG_DATABASE, PG_NAMESPACE, FIRST_USER_OID] = [1259, 1262, 2615, 16_384];
+const [PG_TYPE, PG_CLASS, PG_DATABASE, PG_NAMESPACE, FIRST_USER_OID] = [1247, 1259, 1262, 2615, 16_384];
+/**
+ * The catalogs that describe a temporary table, each with the offset of the column that names a row's schema or object.
+ * After the first three: pg_constraint, pg_attrdef, pg_attribute, pg_index, pg_sequence and pg_depend.
+ */
+const OWNER_AT = new Map([[PG_NAMESPACE, 0], [PG_CLASS, 68], [PG_TYPE, 68], [2606, 68], [2604, 4], [1249, 0], [2610, 0], [2224, 0], [2608, 4]]); // prettier-ignore
 /** The catalogs whose changes are not called "schema". */
 const SHARED = [[1260, 'roles'], [1261, 'roles'], [PG_DATABASE, 'databases']] as const; // prettier-ignore
 const CATALOGS: Readonly<Record<number, string>> = { 2613: 'large objects', 2995: 'large objects' };
@@ -19,13 +33,14 @@ export interface Tally {
   /** By `DATABASE/FILE`, in numbers. */
   readonly files: Map<string, Rows>;
   readonly others: Set<string>;
+  hasSequences?: boolean;
   isComplete: boolean;
 }
 
 export interface TableChange extends Readonly<Rows> {
   /** It lacks the schema "public", and the database of the URL. */
   readonly name: string;
-  /** Such as "created", "dropped", "truncated" or "renamed from NAME". After a rewrite, inserted rows are not counted. */
+  /** Such as "created", "dropped", "truncated" or "renamed from NAME". */
   readonly events: readonly string[];
 }
 
@@ -65,7 +80,7 @@ interface Relation {
   readonly definition: string;
 }
 
-/** By their OIDs. */
+/** By their OIDs, without the temporary ones. */
 async function relationsIn({ catalogs, state }: Snapshot, dbOid: number): Promise<Map<number, Relation>> {
   if (!catalogs.relmaps.some((map) => map.dbOid === dbOid)) return new Map();
   const classes = mappedCatalog(catalogs.relmaps, dbOid, PG_CLASS);
@@ -75,7 +90,8 @@ async function relationsIn({ catalogs, state }: Snapshot, dbOid: number): Promis
   const at = majorOf(state).relpersistenceAt;
   const relationOf = (oid: number, row: Buffer): Relation => {
     // The files of some catalogs are named only in the relation map.
-    const file = fileOf(row) || (oid === PG_CLASS ? classes.relNumber : oid);
+    const isMapped = OWNER_AT.has(oid) && fileOf(row) === 0;
+    const file = isMapped ? mappedCatalog(catalogs.relmaps, dbOid, oid).relNumber : fileOf(row) || oid;
     if (oid < FIRST_USER_OID) return { name: '', file, isTable: false, definition: '' };
     const parts = [schemas.get(row.readUInt32LE(CLASS_AT.relnamespace)) ?? [], row].flat();
     const name = parts.map((one) => quoted(nameAt(one, CLASS_AT.relname))).join('.');
@@ -89,23 +105,45 @@ async function relationsIn({ catalogs, state }: Snapshot, dbOid: number): Promis
         .join(),
     };
   };
-  return new Map([...rows].map(([oid, row]) => [oid, relationOf(oid, row)]));
+  const lasting = [...rows].filter(([, row]) => row.toString('latin1', at, at + 1) !== 't');
+  return new Map(lasting.map(([oid, row]) => [oid, relationOf(oid, row)]));
+}
+
+/** Lists the versions of the rows in the catalogs of OWNER_AT, except those of temporary objects. */
+async function lastingVersions(
+  { catalogs }: Snapshot,
+  dbOid: number,
+  relations: Map<number, Relation>,
+): Promise<string> {
+  const [temporary, versions, isCommitted] = [new Set<number>(), [] as string[], commitTest(catalogs)];
+  const classes = mappedCatalog(catalogs.relmaps, dbOid, PG_CLASS);
+  for (const [oid, at] of OWNER_AT)
+    for (const tuple of (await catalogs.pages({ ...classes, relNumber: relations.get(oid)!.file })).flatMap(
+      tuplesOf,
+    )) {
+      const { data, xmin } = tuple;
+      const isSchema = oid === PG_NAMESPACE && /^pg_(toast_)?temp_/.test(nameAt(data, CLASS_AT.relname));
+      if (!(await isCurrent(tuple, isCommitted))) continue;
+      if (isSchema || temporary.has(data.readUInt32LE(at))) temporary.add(data.readUInt32LE(0));
+      else versions.push(`${oid} ${xmin}`);
+    }
+  return versions.join();
 }
 
 /** `snapshot` reads the volume as of the tally's start, or its end. */
 export async function named(
-  { files, others: found, isComplete }: Tally,
+  { files, others: found, hasSequences, isComplete }: Tally,
   ownDatabase: string,
   snapshot: (isEnd: boolean) => Promise<Snapshot>,
 ): Promise<Changes> {
   const [tables, others] = [[] as TableChange[], new Set(found)];
   if (files.size + others.size === 0 && isComplete) return NO_CHANGES;
   const last = await snapshot(true);
-  if (others.has(UNLOGGED) && (await last.emptied()).length === 0) others.delete(UNLOGGED);
   const databases = await currentRows(last.catalogs, PG_DATABASE);
   let first: Snapshot | undefined;
+  let isCounted = isComplete;
   const changed = [...files.keys()].map((file) => file.split('/').map(Number) as [number, number]);
-  // Shared catalogs have the OID 0. pg_shdepend changes along with most schemas.
+  // Shared catalogs have the OID 0.
   for (const [, file] of changed.filter(([dbOid]) => dbOid === 0))
     others.add(
       SHARED.find(([oid]) => mappedCatalog(last.catalogs.relmaps, 0, oid).relNumber === file)?.[1] ??
@@ -120,9 +158,21 @@ export async function named(
     const catalogs = own.map((file) => oids.get(file) ?? file).filter((oid) => oid < FIRST_USER_OID);
     const isAsBefore = catalogs.length === 0 && isComplete;
     const before = isAsBefore ? after : await relationsIn((first ??= await snapshot(false)), dbOid);
-    const kinds = catalogs.flatMap((oid) => (oid === PG_CLASS ? [] : (CATALOGS[oid] ?? 'schema')));
     const all = [...new Set([...before.keys(), ...after.keys()])];
-    if (all.some((oid) => before.get(oid)?.definition !== after.get(oid)?.definition)) kinds.push('schema');
+    const isRedefined = all.some((oid) => before.get(oid)?.definition !== after.get(oid)?.definition);
+    const isTemporary =
+      !isRedefined &&
+      catalogs.includes(PG_TYPE) &&
+      catalogs.every((oid) => OWNER_AT.has(oid)) &&
+      (await lastingVersions(first!, dbOid, before)) === (await lastingVersions(last, dbOid, after));
+    // What else such a transaction has changed is hidden by its rows in the catalogs.
+    const kinds = isTemporary
+      ? [UNLOGGED, ...(hasSequences && own.length === catalogs.length ? ['sequences'] : [])]
+      : catalogs.flatMap((oid) => (oid === PG_CLASS ? [] : (CATALOGS[oid] ?? 'schema')));
+    if (isRedefined) kinds.push('schema');
+    // A table that gets a new file twice has one in between, which no catalog names any more.
+    const known = new Set([...all, ...oids.keys(), ...before.values().map(({ file }) => file)]);
+    const hasStrays = own.some((file) => !known.has(file));
     const prefix = database === ownDatabase ? '' : `${quoted(database)}.`;
     const count = tables.length;
     for (const oid of all) {
@@ -138,6 +188,7 @@ export async function named(
         updated: earlier.updated + later.updated,
         deleted: earlier.deleted + later.deleted,
       };
+      if (hasNewFile && (hasStrays || (isRewritten && later.inserted > 0))) isCounted = false;
       if (old && hasNewFile && now.isUnlogged) kinds.push(UNLOGGED);
       const events = [
         !now && 'dropped',
@@ -149,10 +200,12 @@ export async function named(
         tables.push({ name: prefix + (now ?? old)!.name, events, ...rows });
     }
     // Such as a restarted sequence, or a table that was created and dropped again.
-    if (own.length > 0 && tables.length === count && kinds.length === 0) kinds.push('schema');
+    const isExplained = isTemporary ? own.length === catalogs.length : kinds.length > 0;
+    if (own.length > 0 && tables.length === count && !isExplained) kinds.push('schema');
     for (const kind of kinds) others.add(kind);
   }
-  return { tables, others: [...others], isComplete };
+  if (others.has(UNLOGGED) && (await last.emptied()).length === 0) others.delete(UNLOGGED);
+  return { tables, others: [...others], isComplete: isCounted };
 }
 
 export function sumOf(all: readonly Changes[]): Changes {

@@ -1,8 +1,9 @@
 /** Undo, checkpoints, temporary copies and the command's environment, as an ordinary user. Each test continues the one before. */
 import assert from 'node:assert/strict';
-import { readFileSync, writeFileSync } from 'node:fs';
+import { existsSync, readFileSync, writeFileSync } from 'node:fs';
 import path from 'node:path';
 import { BranchRegistry } from '../../src/cluster/branches/registry/registry.js';
+import { isHeld } from '../../src/cluster/directory/lock.js';
 import type { DevDatabase } from '../../src/dev/database.js';
 import { openSqlite } from '../../src/base/sqlite.js';
 import { changesText } from '../../src/dev/summary.js';
@@ -28,7 +29,7 @@ describe('the earlier states of aurora dev', function () {
     return stderr;
   };
   const history = async (): Promise<DevState[]> =>
-    (JSON.parse(await must('aurora dev history --json')) as { states: DevState[] }).states;
+    (JSON.parse(await must('aurora dev history -n 30 --json')) as { states: DevState[] }).states;
   const databases = async (): Promise<string[]> => {
     const { stdout } = await user.run('cd shop && aurora dev status --json');
     return (JSON.parse(stdout) as DevStatus).databases.map(({ branch, state }) => `${branch} ${state}`);
@@ -137,17 +138,24 @@ describe('the earlier states of aurora dev', function () {
       ["copy t (n) from program 'seq 3001 3500'", 't: 500 inserted'],
       ['begin; delete from t; rollback', 'nothing'],
       ['truncate t; insert into t values (1)', 't: truncated, 1 inserted'],
-      ['alter table t alter n type bigint', 'schema; t: truncated or rewritten'],
+      ['alter table t alter n type bigint', 'schema; t: truncated or rewritten; perhaps more'],
       [
         'update t set n = 2; alter table t alter n type int; update t set n = 3',
-        'schema; t: truncated or rewritten, 2 updated',
+        'schema; t: truncated or rewritten, at least 2 updated; perhaps more',
       ],
+      [
+        'truncate t; commit; insert into t values (2); commit; truncate t; insert into t values (1)',
+        't: truncated, at least 1 inserted; perhaps more',
+      ],
+      ['create temp table r (n serial primary key, s text); insert into r (s) select s from t', 'nothing'],
+      ['create temp table r (); alter table t rename s to z', 'schema'],
       [
         'create schema s; alter table t set schema s; update s.t set n = 2',
         'schema; s.t: renamed from t, 1 updated',
       ],
       ['alter table s.t enable row level security', 'schema'],
       ['drop table s.t; create sequence q', 'schema; s.t: dropped'],
+      ["create temp table r (); select setval('q', 5)", 'sequences'],
       ["select setval('q', 7)", 'sequences'],
       [
         'create table p (n int) partition by list (n); create table p1 partition of p default; insert into p values (1)',
@@ -196,7 +204,14 @@ describe('the earlier states of aurora dev', function () {
     assert.equal(await last('aurora dev reset --empty', 'aurora dev undo', jobs), '1:1 2:1 3:1');
     assert.equal(await last('aurora dev rollback one', jobs), '1:1');
     await must(sql('insert into owner values (2); insert into job (owner) values (2)'));
-    assert.match(await failure('aurora dev undo'), /rows of public.job.*foreign key.*add --empty-unlogged/s);
+    for (const undo of ['aurora dev undo --dry-run', 'aurora dev undo'])
+      assert.match(await failure(undo), /rows of public.job.*foreign key.*add --empty-unlogged/s);
+    // A copy lacks only the rows that cannot be in it.
+    const state = (await history()).at(-1)!.name;
+    assert.match(
+      await must(`${jobs.replace(' -- ', ` --temporary --state ${state} -- `)} 2>&1`),
+      /lacks the rows of unlogged table public.job .*: 1\n1:1$/,
+    );
     assert.equal(await must(jobs), '1:1 2:2');
     assert.match(
       await must('aurora dev undo --empty-unlogged 2>&1'),
@@ -308,7 +323,7 @@ describe('the earlier states of aurora dev', function () {
     const said = await failure(
       `aurora dev --temporary --keep-failed -- sh -c "psql -c 'delete from item where id > 4'; false"`,
     );
-    const connect = /kept until .*\n.*with: (aurora psql .*)/.exec(said)![1];
+    const connect = /kept until [^]*with: (aurora psql .*)/.exec(said)![1];
     assert.equal(await must(COUNT, `AURORA_HOME= ${connect} -Atc 'select count(*) from item'`), '100\n4');
     assert.match(await must('aurora dev prune'), /-kept" deleted$/);
     await failure(`aurora dev --temporary -- sh -c 'kill -9 $PPID'`);
@@ -370,6 +385,13 @@ describe('the earlier states of aurora dev', function () {
       'shadow\n7MB\n77',
     );
     assert.match(await must('cd ../other', 'aurora dev undo', show), /shadow\n7MB\n77/);
+    await must('cd ../other', sql('drop database shadow'));
+    assert.equal(await must('cd ../other', show), 'shadow\n7MB\n77');
+    await must(
+      'cd ../other',
+      `aurora dev -- psql -c 'alter system reset work_mem' -c 'select pg_reload_conf()'`,
+    );
+    assert.equal(await must('cd ../other', show), 'shadow\n7MB\n77');
     for (const wrong of [
       { work_men: '1MB' },
       { shared_preload_libraries: 'no_such' },
@@ -379,7 +401,7 @@ describe('the earlier states of aurora dev', function () {
       assert.match(await failure('cd ../other && aurora dev -- true'), /Correct "settings"/);
     }
     choose({ variables: { A: '${PGHOTS}' } });
-    assert.match(await failure('cd ../other && aurora dev -- true'), /"variables" must be/);
+    assert.match(await failure('cd ../other && aurora dev -- true'), /entry "A": "variables" must be/);
     choose({});
     assert.equal(await must('cd ../other', sql('show work_mem'), sql('show max_connections')), '4MB\n100');
     choose({ extensions: ['no_such'] });
@@ -395,6 +417,49 @@ describe('the earlier states of aurora dev', function () {
     await must('cd ../other', COUNT);
     assert.deepEqual(await databases(), ['main stopped', 'git/other running']);
   });
+
+  for (const [held, free] of [
+    ['.', '../other'],
+    ['../other', '.'],
+  ])
+    it(`lets other work trees continue while an undo in "${held}" copies unlogged rows, and loses no row`, async () => {
+      // The constraint holds up the copy of the row, in the server that has no TCP port.
+      const gate = `${path.dirname(cluster)}/gate`;
+      const wait = `copy (select) to program 'touch ${gate}.reached; while test -e ${gate}; do sleep 0.1; done'`;
+      const url = await must(`cd ${held}`, 'aurora dev');
+      await must(
+        `cd ${held}`,
+        sql(
+          `create function pass() returns bool language plpgsql as \\$\\$ begin if current_setting('listen_addresses') = '' then ${wait}; end if; return true; end \\$\\$;
+          create unlogged table queue (n int check (pass())); insert into queue values (1)`,
+        ),
+        sql('delete from item'),
+        `rm -f ${gate}.reached; touch ${gate}`,
+      );
+      const undoing = must(`cd ${held}`, 'aurora dev undo');
+      let stopping: Promise<string> | undefined;
+      try {
+        await Promise.race([
+          undoing,
+          eventually('the undo copies', async () => existsSync(`${gate}.reached`), 120_000),
+        ]);
+        assert.match(
+          await failure(`psql -X '${url}' -c 'set lock_timeout = 100' -c 'insert into queue values (2)'`),
+          /lock timeout/,
+        );
+        const work = [sql('create table mistake ()'), 'aurora dev undo', 'aurora dev --temporary -- true'];
+        assert.doesNotMatch(await must(`cd ${free}`, ...work, 'aurora dev list'), /gone/);
+        stopping = must('aurora dev stop');
+        const lock = path.join(cluster, `../../run/${path.basename(path.dirname(cluster))}.lock`);
+        await eventually('the stop waits', async () => isHeld(lock), 120_000);
+      } finally {
+        await must(`rm ${gate}`);
+      }
+      await Promise.all([undoing, stopping]);
+      assert.deepEqual(new Set((await databases()).map((one) => one.split(' ')[1])), new Set(['stopped']));
+      assert.equal(await must(`cd ${held}`, sql('table queue; drop table queue; drop function pass')), '1');
+      assert.notEqual(await must(`cd ${held}`, COUNT), '0');
+    });
 
   it('keeps the databases and URLs of a project of 0.13.0, also in a shell with another data directory', async () => {
     const both = ['aurora dev', 'cd ../other', 'aurora dev', COUNT];
