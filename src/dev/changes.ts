@@ -12,9 +12,12 @@ import { readCopy } from '../cluster/branches/copy-notice.js';
 import { NodeClients } from '../cluster/connections/node-clients.js';
 import { VolumeTool } from '../inspect/volume/volume.js';
 import { VolumeLogSource } from '../inspect/wal/volume-log.js';
+import { isDbError } from '../base/errors.js';
 import { named, UNLOGGED, type Changes, type Rows, type Tally } from './summary.js';
 
 const FIND_MS = 60_000;
+/** A busy node may learn too late that its newest WAL is committed. */
+const FIND_ATTEMPTS = 3;
 const BATCH_RECORDS = 256;
 /** No more WAL of one command is read, so that the history stays quick. */
 const READ_BYTES_MAX = 32 * 2 ** 20;
@@ -108,10 +111,15 @@ export class VolumeHistory {
 
   /** Null stands for the end of its WAL. Throws MOMENT_TOO_OLD. */
   async lsnOf(moment: Moment | null): Promise<Lsn> {
-    return this.volume.ask(async (client) => {
-      const wanted = moment ?? { kind: 'lsn', lsn: (await client.logTail(FIND_MS)).recordEnd };
-      return (await client.findMoment({ moment: wanted, lease: null }, FIND_MS)).lsn;
-    });
+    for (let attempt = 1; ; attempt++)
+      try {
+        return await this.volume.ask(async (client) => {
+          const wanted = moment ?? { kind: 'lsn', lsn: (await client.logTail(FIND_MS)).recordEnd };
+          return (await client.findMoment({ moment: wanted, lease: null }, FIND_MS)).lsn;
+        });
+      } catch (err) {
+        if (attempt === FIND_ATTEMPTS || !isDbError(err, 'MOMENT_AHEAD')) throw err;
+      }
   }
 
   async tally(start: Lsn, end: Lsn): Promise<Tally> {
