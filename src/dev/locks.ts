@@ -26,6 +26,7 @@ const turnOf = ({ directory }: InProject, key: string): string =>
 
 export async function whileLocked<T>(name: string, work: () => Promise<T>): Promise<T> {
   makeDirectories(path.dirname(name), 0o700);
+  // oxlint-disable-next-line no-unused-vars -- it is held until the block ends
   using _lock = await lockDevelopment(...placeOf(name));
   return await work();
 }
@@ -39,6 +40,7 @@ const NOT_ALONE = new Error('the lock of the project is shared');
 /** If `work` calls requireAlone(), it is begun again without others. */
 export async function whileShared<T>(directory: string, work: () => Promise<T>): Promise<T> {
   try {
+    // oxlint-disable-next-line no-unused-vars -- it is held until the block ends
     using _lock = await whileLocked(directory, () => lockDevelopment(...placeOf(`${directory}-use`), true));
     return await work();
   } catch (err) {
