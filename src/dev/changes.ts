@@ -12,15 +12,21 @@ import { readCopy } from '../cluster/branches/copy-notice.js';
 import { NodeClients } from '../cluster/connections/node-clients.js';
 import { VolumeTool } from '../inspect/volume/volume.js';
 import { VolumeLogSource } from '../inspect/wal/volume-log.js';
+import { isDbError } from '../base/errors.js';
 import { named, UNLOGGED, type Changes, type Rows, type Tally } from './summary.js';
 
 const FIND_MS = 60_000;
+/** A busy node may learn too late that its newest WAL is committed. */
+const FIND_ATTEMPTS = 3;
 const BATCH_RECORDS = 256;
 /** No more WAL of one command is read, so that the history stays quick. */
 const READ_BYTES_MAX = 32 * 2 ** 20;
 const OPERATION = 0x70;
-/** The files of pg_statistic, pg_statistic_ext_data and their TOAST tables. After VACUUM FULL, ANALYZE counts as a change. */
-const STATISTICS = [2619, 2840, 3429, 3430];
+/**
+ * The files of pg_statistic, pg_statistic_ext_data and their TOAST tables, and of pg_shdepend, which changes only along
+ * with another catalog. After VACUUM FULL, ANALYZE counts as a change.
+ */
+const IGNORED = [2619, 2840, 3429, 3430, 1214];
 
 interface Transaction {
   readonly files: Tally['files'];
@@ -49,7 +55,7 @@ class ChangeFinder {
     this.open.set(xid, transaction);
     const change = rowsChangedBy(rec);
     if (rmid === Rmgr.Sequence) transaction.hasSequence = true;
-    else if (change && !STATISTICS.includes(blocks[0]!.relNumber))
+    else if (change && !IGNORED.includes(blocks[0]!.relNumber))
       add(transaction.files, `${blocks[0]!.dbOid}/${blocks[0]!.relNumber}`, ...change);
   }
 
@@ -58,10 +64,12 @@ class ChangeFinder {
     const parts = xids.flatMap((xid) => this.open.get(xid) ?? []);
     for (const [file, rows] of parts.flatMap((part) => [...part.files]))
       for (const kind of ['inserted', 'updated', 'deleted'] as const) add(files, file, kind, rows[kind]);
+    const hasSequence = parts.some((part) => part.hasSequence);
+    this.tally.hasSequences ||= hasSequence;
     if (xidPrecedes(xids[0]!, this.firstXid)) this.tally.isComplete = false;
     else if (parts.some((part) => part.files.size > 0)) return;
     // nextval() writes a record only now and then, so sequences are not listed beside rows.
-    else if (parts.some((part) => part.hasSequence)) others.add('sequences');
+    else if (hasSequence) others.add('sequences');
     // Changes of unlogged tables have no records.
     else others.add(UNLOGGED);
   }
@@ -103,10 +111,15 @@ export class VolumeHistory {
 
   /** Null stands for the end of its WAL. Throws MOMENT_TOO_OLD. */
   async lsnOf(moment: Moment | null): Promise<Lsn> {
-    return this.volume.ask(async (client) => {
-      const wanted = moment ?? { kind: 'lsn', lsn: (await client.logTail(FIND_MS)).recordEnd };
-      return (await client.findMoment({ moment: wanted, lease: null }, FIND_MS)).lsn;
-    });
+    for (let attempt = 1; ; attempt++)
+      try {
+        return await this.volume.ask(async (client) => {
+          const wanted = moment ?? { kind: 'lsn', lsn: (await client.logTail(FIND_MS)).recordEnd };
+          return (await client.findMoment({ moment: wanted, lease: null }, FIND_MS)).lsn;
+        });
+      } catch (err) {
+        if (attempt === FIND_ATTEMPTS || !isDbError(err, 'MOMENT_AHEAD')) throw err;
+      }
   }
 
   async tally(start: Lsn, end: Lsn): Promise<Tally> {
