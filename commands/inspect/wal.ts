@@ -1,10 +1,14 @@
+import { existsSync } from 'node:fs';
+import path from 'node:path';
 import { Args, Flags } from '@oclif/core';
+import { DbError, isDbError } from '../../src/base/errors.js';
 import { AuroraCommand, clusterFlag } from '../../src/cli/command.js';
 import { lsnFlag, outputWriter, untilInterrupted } from '../../src/cli/flags/inspect-flags.js';
+import type { DefaultServer } from '../../src/pgwire/client/options.js';
 import { dumpWal, type DumpOptions } from '../../src/inspect/wal/dump.js';
 import { openWalInput, rmgrList, walFilter, type WalInput } from '../../src/inspect/wal/input.js';
 import { pageSaver } from '../../src/inspect/wal/saved-pages.js';
-import type { WalSummary } from '../../src/inspect/wal/summary.js';
+import type { Names, WalSummary } from '../../src/inspect/wal/summary.js';
 
 export default class InspectWal extends AuroraCommand {
   static override usage = ['inspect wal [PATH [ENDSEG]] [OPTION]...'];
@@ -71,9 +75,15 @@ Exit status: 0 at the requested end or the end of the committed WAL, 1 if the WA
     }),
     relation: Flags.string({
       char: 'R',
-      description: 'only records that modify blocks in this relation',
+      description: 'only records that modify blocks in this relation; a running cluster also takes its name',
       helpValue: 'SPC/DB/REL',
     }),
+    names: Flags.boolean({
+      description:
+        'show relations by the names that they have now, as --by-relation does if the cluster runs',
+      exclusive: ['verify', 'stats', 'chart', 'tps'],
+    }),
+    db: Flags.string({ description: 'database of those names', env: 'PGDATABASE', helpValue: 'NAME' }),
     block: Flags.integer({
       char: 'B',
       description: 'with --relation, only records that modify block N',
@@ -142,7 +152,8 @@ Exit status: 0 at the requested end or the end of the committed WAL, 1 if the WA
     this.argv = this.argv.map((word) => (word === '--stats' || word === '-z' ? '--stats=rmgr' : word));
     const { args, flags } = await this.parse(InspectWal);
     if (flags.rmgr?.includes('list')) return this.log(rmgrList());
-    const matches = walFilter({ ...flags, rmgrs: flags.rmgr, fullPage: flags.fullpage });
+    const { relation, names } = await this.lookUpNames(args.path ?? flags.path, flags);
+    const matches = walFilter({ ...flags, relation, rmgrs: flags.rmgr, fullPage: flags.fullpage });
     const { path: directory, timeline, start, 'save-fullpage': pages } = flags;
     const input = await openWalInput(
       { path: args.path, lastSegment: args.endseg, directory, timeline, start },
@@ -153,6 +164,7 @@ Exit status: 0 at the requested end or the end of the committed WAL, 1 if the WA
         const given = {
           ...flags,
           matches,
+          names,
           signal,
           write: outputWriter(process.stdout),
           printNotice: this.printNotice,
@@ -160,11 +172,48 @@ Exit status: 0 at the requested end or the end of the committed WAL, 1 if the WA
         if (flags.verify) return verify(input, given);
         const stats = flags.stats as 'rmgr' | 'record' | undefined;
         const savePages = pages === undefined ? undefined : pageSaver(pages);
-        const summary = await chosenSummary(flags);
+        const summary = await chosenSummary(flags, names);
         return dumpWal(input, { ...given, stats, summary, savePages, hasDetails: flags['bkp-details'] });
       });
     } finally {
       await input.source.close?.();
+    }
+  }
+
+  /** Asks PostgreSQL for what the options need. Only a cluster has one, and other WAL has other relations. */
+  private async lookUpNames(
+    place: string | undefined,
+    flags: { pgdata?: string; relation?: string; db?: string; names: boolean; 'by-relation': boolean },
+  ): Promise<{ relation?: string; names?: Names }> {
+    let { relation } = flags;
+    const root = place ?? flags.pgdata;
+    const isNamed = relation !== undefined && !/^[\d/]*$/.test(relation);
+    if (!root || !existsSync(path.join(root, 'cluster.db'))) {
+      if (!flags.names) return { relation };
+      throw new DbError('USAGE_WAL_FILTER', 'option --names needs a running cluster', {
+        hint: 'Name it with -D.',
+      });
+    }
+    if (!isNamed && !flags.names && !flags['by-relation']) return { relation };
+    const { defaultServer } = await import('../../src/cluster/default-server.js');
+    const { relationNames, resolveRelation } = await import('../../src/inspect/page/relation.js');
+    const { promptPassword } = await import('../../src/terminal/progress.js');
+    let password: Promise<string> | undefined;
+    const ask = (): Promise<string> => (password ??= promptPassword('Password: '));
+    const server = (): DefaultServer => defaultServer(this.requireCluster(root))!;
+    if (isNamed) {
+      const { rel } = await resolveRelation(relation!, server(), flags.db, ask);
+      relation = `${rel.spcOid}/${rel.dbOid}/${rel.relNumber}`;
+    }
+    if (flags.names) return { relation, names: await relationNames(server(), flags.db, ask) };
+    if (!flags['by-relation']) return { relation };
+    try {
+      // Nobody has asked for the names, so a script must not wait at a prompt.
+      return { relation, names: await relationNames(server(), flags.db, async () => password ?? '') };
+    } catch (err) {
+      if (!isDbError(err)) throw err;
+      this.printNotice(`relations are shown by their numbers: ${err.message}`);
+      return { relation };
     }
   }
 }
@@ -189,16 +238,19 @@ async function verify(input: WalInput, given: Given & { base?: string | undefine
   );
 }
 
-async function chosenSummary(flags: {
-  chart: boolean;
-  'by-relation': boolean;
-  tps: boolean;
-  stats?: string;
-}): Promise<WalSummary | undefined> {
+async function chosenSummary(
+  flags: {
+    chart: boolean;
+    'by-relation': boolean;
+    tps: boolean;
+    stats?: string;
+  },
+  names?: Names,
+): Promise<WalSummary | undefined> {
   if (!flags.tps && !flags['by-relation'] && !flags.chart) return undefined;
   const { walSummary } = await import('../../src/inspect/wal/summary.js');
   if (flags.tps) return walSummary('tps', 'record');
-  if (flags['by-relation']) return walSummary('relation', 'record');
+  if (flags['by-relation']) return walSummary('relation', 'record', names);
   return walSummary('chart', flags.stats === 'rmgr' ? 'rmgr' : 'record');
 }
 

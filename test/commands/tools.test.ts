@@ -487,13 +487,19 @@ describe('on a running cluster,', function () {
       const chart = await ok('inspect', 'wal', '--chart');
       assert.match(chart, /^record type +bytes +% +records\n\w+\/.* █+\n/m);
       const { rows } = JSON.parse(await ok('inspect', 'wal', '--by-relation', '--json')) as {
-        rows: { relation: string; records: number; blocks: number }[];
+        rows: { relation: string; records: number; blocks: number; name?: string }[];
       };
       const [{ file }] = (await cluster.sql("select pg_relation_filenode('counted')::text as file")) as {
         file: string;
       }[] as [{ file: string }];
       const own = rows.find(({ relation }) => relation.endsWith(`/${file}`))!;
       assert.ok(own.records >= 502 && own.blocks >= 3, JSON.stringify(own));
+      assert.equal(own.name, 'public.counted');
+      const lines = await ok('inspect', 'wal', '-R', own.relation);
+      assert.equal(
+        await ok('inspect', 'wal', '-R', 'counted', '--names'),
+        lines.replaceAll(`rel ${own.relation}`, 'rel public.counted'),
+      );
       const tps = JSON.parse(await ok('inspect', 'wal', '--tps', '--json')) as {
         rows: { commits: number; bytes: number }[];
       };

@@ -1,4 +1,5 @@
 /** Resolves a relation to its files. Numbers need no server; a name is looked up in PostgreSQL. */
+import type pg from 'pg';
 import { resolveConnection, type DefaultServer } from '../../pgwire/client/options.js';
 import { DbError, errorMessage, isDbError } from '../../base/errors.js';
 import type { RelFileLocator } from '../../engine/wal/types.js';
@@ -38,6 +39,12 @@ const QUERY = `
           from pg_attribute a left join pg_type t on t.oid = a.atttypid where a.attrelid = c.oid and a.attnum > 0) as attributes
   from pg_class c join pg_namespace n on n.oid = c.relnamespace left join pg_am am on am.oid = c.relam, pg_database d
   where d.datname = current_database() and c.oid = $1`;
+const NAMES_QUERY = `
+  select format('%s/%s/%s', coalesce(nullif(c.reltablespace, 0), d.dattablespace),
+                case when c.relisshared then 0 else d.oid end, pg_relation_filenode(c.oid)) as numbers,
+         format('%I.%I', n.nspname, c.relname) as name
+  from pg_class c join pg_namespace n on n.oid = c.relnamespace, pg_database d
+  where d.datname = current_database() and c.relpersistence <> 't'`;
 /** Only this runs with the user's search path, in which a database's owner may have put functions. */
 const OID_QUERY = 'select pg_catalog.to_regclass($1)::pg_catalog.oid as oid';
 
@@ -53,7 +60,12 @@ export async function resolveRelation(
 ): Promise<InspectedRelation> {
   if (/^\d+\/\d+\/\d+$/.test(text))
     return { rel: parseRelation(text), name: null, kind: null, attributes: null };
-  const { row, dbname } = await lookUp(text, { ...server, dbname: database ?? 'postgres', askPassword });
+  const dbname = database ?? 'postgres';
+  const row = await lookUp(`relation "${text}"`, { ...server, dbname, askPassword }, async (client) => {
+    const named = await client.query<{ oid: number | null }>(OID_QUERY, [text]);
+    await client.query('set search_path to pg_catalog');
+    return (await client.query<Row>(QUERY, [named.rows[0]!.oid])).rows[0];
+  });
   if (!row)
     throw new DbError('USAGE_RELATION', `relation "${text}" does not exist in database "${dbname}"`, {
       hint: 'Specify another database with --db, or specify the relation as SPC/DB/REL.',
@@ -75,10 +87,24 @@ export async function resolveRelation(
   };
 }
 
-async function lookUp(
-  text: string,
+/** Returns the names that a database's relations have now, by `SPC/DB/REL`. Throws as resolveRelation(). */
+export function relationNames(
+  server: DefaultServer,
+  dbname = 'postgres',
+  askPassword: () => Promise<string>,
+): Promise<Map<string, string>> {
+  return lookUp('the names of relations', { ...server, dbname, askPassword }, async (client) => {
+    await client.query('set search_path to pg_catalog');
+    const { rows } = await client.query<{ numbers: string; name: string }>(NAMES_QUERY);
+    return new Map(rows.map(({ numbers, name }) => [numbers, name]));
+  });
+}
+
+async function lookUp<T>(
+  what: string,
   options: DefaultServer & { dbname: string; askPassword: () => Promise<string> },
-): Promise<{ row: Row | undefined; dbname: string }> {
+  ask: (client: pg.Client) => Promise<T>,
+): Promise<T> {
   const wanted = {
     ...options,
     applicationName: 'aurora inspect',
@@ -89,18 +115,15 @@ async function lookUp(
     client = await connect(resolveConnection(wanted, {}, null), wanted);
   } catch (err) {
     if (!isDbError(err, 'PSQL_CONNECT')) throw err;
-    throw new DbError('PSQL_CONNECT', `cannot look up relation "${text}": ${err.message.split('\n')[0]}`, {
+    throw new DbError('PSQL_CONNECT', `cannot look up ${what}: ${err.message.split('\n')[0]}`, {
       hint: 'PostgreSQL resolves names. While it is down, specify the relation as SPC/DB/REL, e.g. 1663/5/1259.',
       cause: err,
     });
   }
   try {
-    const named = await client.query<{ oid: number | null }>(OID_QUERY, [text]);
-    await client.query('set search_path to pg_catalog');
-    const { rows } = await client.query<Row>(QUERY, [named.rows[0]!.oid]);
-    return { row: rows[0], dbname: options.dbname };
+    return await ask(client);
   } catch (err) {
-    throw new DbError('USAGE_RELATION', `cannot look up relation "${text}": ${errorMessage(err)}`, {
+    throw new DbError('USAGE_RELATION', `cannot look up ${what}: ${errorMessage(err)}`, {
       cause: err,
     });
   } finally {

@@ -6,11 +6,11 @@ import { describeRecord, descriptionOf, imageBytes, lineWith } from '../../engin
 import { WalReader, type WalEnd } from '../../engine/wal/reader.js';
 import { forkName } from '../../engine/wal/relation-path.js';
 import { WalStats } from '../../engine/wal/stats.js';
-import type { WalRecord } from '../../engine/wal/types.js';
+import type { RelFileLocator, WalRecord } from '../../engine/wal/types.js';
 import { tailStart, type WalInput } from './input.js';
 import { ownMessageText } from './own-messages.js';
 import type { SavePages } from './saved-pages.js';
-import type { WalSummary } from './summary.js';
+import type { Names, WalSummary } from './summary.js';
 
 const BATCH_RECORDS = 256;
 
@@ -33,6 +33,7 @@ export interface DumpOptions {
   quiet?: boolean;
   /** A line for each block reference. */
   hasDetails?: boolean;
+  names?: Names | undefined;
   savePages?: SavePages | undefined;
   signal: AbortSignal;
   /** Standard output; resolves when more may be written, to false when the reader has gone. */
@@ -119,7 +120,7 @@ async function show(reader: WalReader, segmentSize: number, options: DumpOptions
         if (summary) summary.add(rec);
         else if (stats) stats.add(rec);
         else if (!options.quiet)
-          lines += `${json ? jsonText(recordJson(rec)) : recordLine(rec, options.hasDetails)}\n`;
+          lines += `${json ? jsonText(recordJson(rec, options)) : recordLine(rec, options)}\n`;
         options.savePages?.(rec, reader.timeline);
       } catch (err) {
         failure = err; // shown after the records before it
@@ -168,6 +169,8 @@ export interface RecordJson {
   blocks: {
     id: number;
     relation: string;
+    /** With --names, if PostgreSQL knows it. */
+    name?: string;
     fork: string;
     block: number;
     init: boolean;
@@ -175,7 +178,9 @@ export interface RecordJson {
   }[];
 }
 
-function recordJson(rec: WalRecord): RecordJson {
+const numbersOf = (ref: RelFileLocator): string => `${ref.spcOid}/${ref.dbOid}/${ref.relNumber}`;
+
+function recordJson(rec: WalRecord, { names }: DumpOptions): RecordJson {
   const { rmgr, name, desc } = describeRecord(rec);
   return {
     lsn: formatLsn(rec.startLsn),
@@ -189,7 +194,8 @@ function recordJson(rec: WalRecord): RecordJson {
     description: ownMessageText(rec) ?? desc,
     blocks: rec.blocks.map((ref) => ({
       id: ref.id,
-      relation: `${ref.spcOid}/${ref.dbOid}/${ref.relNumber}`,
+      relation: numbersOf(ref),
+      name: names?.get(numbersOf(ref)),
       fork: forkName(ref.fork),
       block: ref.blkno,
       init: ref.willInit,
@@ -199,6 +205,9 @@ function recordJson(rec: WalRecord): RecordJson {
 }
 
 /** Formats a record as pg_waldump does, except for our own messages. Throws the same errors as formatRecord. */
-function recordLine(rec: WalRecord, hasDetails = false): string {
-  return lineWith(rec, printable(ownMessageText(rec) ?? descriptionOf(rec)), hasDetails);
+function recordLine(rec: WalRecord, { hasDetails, names }: DumpOptions): string {
+  const line = lineWith(rec, printable(ownMessageText(rec) ?? descriptionOf(rec)), hasDetails);
+  return names
+    ? line.replaceAll(/(?<=\brel )\d+\/\d+\/\d+/g, (numbers) => printable(names.get(numbers) ?? numbers))
+    : line;
 }

@@ -204,7 +204,7 @@ export function parseRelation(text: string): RelFileLocator {
   const [spcOid, dbOid, relNumber] = (match?.slice(1) ?? []).map(Number);
   if (spcOid === undefined || dbOid === undefined || !spcOid || !relNumber)
     throw new DbError('USAGE_WAL_FILTER', `invalid relation specification: "${text}"`, {
-      hint: 'Expecting "tablespace OID/database OID/relation filenode".',
+      hint: 'Expecting "tablespace OID/database OID/relation filenode". A name needs a running cluster.',
     });
   return { spcOid, dbOid, relNumber };
 }

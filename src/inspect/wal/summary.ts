@@ -1,5 +1,6 @@
 /** Summaries of a range of WAL, in one table each: bytes by record type as bars, by relation, or by time. */
 import { cached } from '../../base/cached.js';
+import { printable } from '../../base/printable.js';
 import { endTimeOf, parseXactEnd } from '../../engine/control/xact-record.js';
 import { formatLsn, INVALID_LSN, type Lsn } from '../../engine/lsn.js';
 import { imageBytes } from '../../engine/wal/describe.js';
@@ -9,6 +10,9 @@ import { paintLines, piece, tableLines } from '../../terminal/table.js';
 import { percent, shortBytes } from '../../terminal/units.js';
 
 export type SummaryKind = 'chart' | 'relation' | 'tps';
+
+/** The names of relations, by `SPC/DB/REL`. */
+export type Names = ReadonlyMap<string, string>;
 
 /** Accepts records in WAL order. */
 export interface WalSummary {
@@ -33,6 +37,8 @@ export interface RelationsJson extends SpanJson {
   rows: {
     /** SPC/DB/REL, or `none`. */
     relation: string;
+    /** Its name now, if PostgreSQL was asked and knows it. */
+    name?: string;
     records: number;
     /** The number of different blocks that were changed. */
     blocks: number;
@@ -49,9 +55,9 @@ export interface RatesJson extends SpanJson {
 }
 
 /** `per`: what the chart's bars stand for. */
-export function walSummary(kind: SummaryKind, per: 'rmgr' | 'record'): WalSummary {
+export function walSummary(kind: SummaryKind, per: 'rmgr' | 'record', names?: Names): WalSummary {
   if (kind === 'chart') return new Chart(per);
-  return kind === 'relation' ? new ByRelation() : new ByTime();
+  return kind === 'relation' ? new ByRelation(names) : new ByTime();
 }
 
 const BAR_MAX = 40;
@@ -138,6 +144,8 @@ class ByRelation implements WalSummary {
   private readonly span = new Span();
   private readonly sums = new Map<string, RelationSums>();
 
+  constructor(private readonly names?: Names) {}
+
   add(rec: WalRecord): void {
     this.span.add(rec);
     const names = new Set(
@@ -161,7 +169,7 @@ class ByRelation implements WalSummary {
     const total = rows.reduce((sum, { bytes }) => sum + bytes, 0);
     const lines = tableLines(
       [
-        { title: 'relation', cell: ({ relation }) => relation },
+        { title: 'relation', cell: ({ relation, name }) => printable(name ?? relation) },
         { title: 'records', align: 'right', cell: ({ records }) => String(records) },
         { title: 'blocks', align: 'right', cell: ({ blocks }) => String(blocks) },
         {
@@ -188,6 +196,7 @@ class ByRelation implements WalSummary {
     return [...this.sums]
       .map(([relation, { records, blocks, recordBytes, fpiBytes }]) => ({
         relation,
+        name: this.names?.get(relation),
         records,
         blocks: blocks.size,
         recordBytes: Math.round(recordBytes),
