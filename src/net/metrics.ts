@@ -1,6 +1,7 @@
 /** The parts of /metrics that all daemons share: tables of metrics, the text format, and the TLS metrics. */
 import { Counter, Gauge, type Registry } from 'prom-client';
 import { isDbError } from '../base/errors.js';
+import type { LatencyHistogram } from '../base/time/latency-histogram.js';
 import type { TlsCredentials } from './security/tls.js';
 
 /** A number; null for no sample; or, for a metric with a label, a number for each value of the label. */
@@ -49,6 +50,32 @@ export function addMetrics<Source>(
       else for (const [key, sample] of Object.entries(samples)) metric.inc({ [label!]: key }, sample);
     }
   }
+}
+
+/** The Histogram of prom-client cannot take counts that are kept elsewhere; a registry needs only a name and get(). */
+export function addHistogram(
+  registry: Registry,
+  name: string,
+  help: string,
+  bounds: readonly number[],
+  current: () => LatencyHistogram | undefined,
+): void {
+  const get = (): object => {
+    const latency = current();
+    let count = 0;
+    const buckets = bounds.map((bound, i) => ({
+      metricName: `${name}_bucket`,
+      labels: { le: bound === Infinity ? '+Inf' : bound },
+      value: (count += latency?.counts[i] ?? 0),
+    }));
+    const values = [
+      ...buckets,
+      { metricName: `${name}_sum`, labels: {}, value: latency?.sumSeconds ?? 0 },
+      { metricName: `${name}_count`, labels: {}, value: count },
+    ];
+    return { name, help, type: 'histogram', values };
+  };
+  registry.registerMetric({ name, get } as unknown as Gauge);
 }
 
 /**

@@ -1,13 +1,13 @@
 /** The table of a compute daemon's Prometheus metrics: names, help texts, and where each value is read. */
 import { isAbsolute } from 'node:path';
-import { Registry, collectDefaultMetrics, type Metric } from 'prom-client';
-import { addMetrics, counter, gauge, type Table } from '../../net/metrics.js';
+import { Registry, collectDefaultMetrics } from 'prom-client';
+import { addHistogram, addMetrics, counter, gauge, type Table } from '../../net/metrics.js';
 import { readIfThere } from '../../base/absent-files.js';
 import { notAfterOf } from '../../net/security/tls.js';
 import type { ComputeConfig } from '../config.js';
 import type { DiskCacheCounters } from '../pagein/disk-cache.js';
-import type { LatencyHistogram } from '../nodes/latency-histogram.js';
-import { READ_BUCKETS_SECONDS, type PageAgentCounters } from '../pagein/page-agent.js';
+import { IO_BUCKETS_SECONDS } from '../../base/time/latency-histogram.js';
+import type { PageAgentCounters } from '../pagein/page-agent.js';
 import { backPressureOf, type Present } from './report.js';
 import type { CacheStatus, SlotStatus } from './status.js';
 import type { ReplicaRun } from '../replica/run.js';
@@ -17,7 +17,7 @@ import type { VolumeWriter } from '../shipping/volume-writer.js';
 import type { PointInTimeRun } from '../point-in-time/run.js';
 import type { PrimaryRun } from '../primary/run.js';
 
-type Links = Pick<RunContext, 'reader' | 'distances'>;
+type Links = Pick<RunContext, 'reader' | 'distances' | 'policies'>;
 
 /** The current run, if any: of a primary, a replica or a point-in-time compute. */
 export interface CurrentRuns extends Pick<Present, 'primary' | 'replica' | 'following' | 'logical'> {
@@ -96,6 +96,7 @@ const OF_RUN: Table<CurrentRuns> = { prefix: PREFIX, metrics: [
 // prettier-ignore
 const OF_LINKS: Table<Links> = { prefix: PREFIX, metrics: [
   gauge('pretended_round_trip_late_seconds', 'Time by which a simulated round trip to a storage node exceeds its setting; 0: none is simulated', ({ distances }) => distances.lateSeconds),
+  gauge('policy_figure', "What figures() of a user's policies reports", ({ policies }) => policies?.figures() ?? {}, 'name'),
   counter('node_reads_total', 'Reads sent to each storage node', perNode('reads'), 'node'),
   counter('node_hedges_total', 'Reads sent to each storage node as a second request, because another node was slow', perNode('hedges'), 'node'),
   counter('node_read_failures_total', 'Reads that failed', perNode('failures'), 'node'),
@@ -123,48 +124,21 @@ export function computeMetrics(current: () => CurrentRuns, links: Links): Regist
   collectDefaultMetrics({ register: registry });
   addMetrics(registry, OF_RUN, current);
   addMetrics(registry, OF_LINKS, () => links);
-  registry.registerMetric(
-    histogram(
-      'aurora_compute_commit_duration_seconds',
-      "From a commit in PostgreSQL until a write quorum holds it: the client's wait, unless the commit is asynchronous",
-      COMMIT_BUCKETS_SECONDS,
-      () => current().primary?.parts.writer.latency,
-    ),
+  addHistogram(
+    registry,
+    'aurora_compute_commit_duration_seconds',
+    "From a commit in PostgreSQL until a write quorum holds it: the client's wait, unless the commit is asynchronous",
+    COMMIT_BUCKETS_SECONDS,
+    () => current().primary?.parts.writer.latency,
   );
-  registry.registerMetric(
-    histogram(
-      'aurora_compute_page_read_duration_seconds',
-      "From PostgreSQL's request for blocks that neither the disk nor the pool has, until they are sent to it",
-      READ_BUCKETS_SECONDS,
-      () => either(current())?.parts.agent.latency,
-    ),
+  addHistogram(
+    registry,
+    'aurora_compute_page_read_duration_seconds',
+    "From PostgreSQL's request for blocks that neither the disk nor the pool has, until they are sent to it",
+    IO_BUCKETS_SECONDS,
+    () => either(current())?.parts.agent.latency,
   );
   return registry;
-}
-
-/** The Histogram of prom-client cannot take counts that are kept elsewhere; a registry needs only a name and get(). */
-function histogram(
-  name: string,
-  help: string,
-  bounds: readonly number[],
-  current: () => LatencyHistogram | undefined,
-): Metric {
-  const get = (): object => {
-    const latency = current();
-    let count = 0;
-    const buckets = bounds.map((bound, i) => ({
-      metricName: `${name}_bucket`,
-      labels: { le: bound === Infinity ? '+Inf' : bound },
-      value: (count += latency?.counts[i] ?? 0),
-    }));
-    const values = [
-      ...buckets,
-      { metricName: `${name}_sum`, labels: {}, value: latency?.sumSeconds ?? 0 },
-      { metricName: `${name}_count`, labels: {}, value: count },
-    ];
-    return { name, help, type: 'histogram', values };
-  };
-  return { name, get } as unknown as Metric;
 }
 
 /** Returns the expiry of the certificate that PostgreSQL is given on its command line, as `aurora serve` does. */

@@ -19,7 +19,7 @@ import net from 'node:net';
 import { DbError, errorMessage, isDbError } from '../../base/errors.js';
 import { lsn, readLsn, type Lsn } from '../../engine/lsn.js';
 import { BLCKSZ, RELSEG_SIZE } from '../../engine/page/constants.js';
-import { LatencyHistogram } from '../nodes/latency-histogram.js';
+import { IO_BUCKETS_SECONDS, LatencyHistogram } from '../../base/time/latency-histogram.js';
 import type { ReadTiming, ReadTracer } from '../nodes/read-timing.js';
 import { fetchFailure, isLasting } from '../nodes/read-errors.js';
 import { AgentConnection, OP, STATUS, type AgentHandlers, type Request } from './agent-connection.js';
@@ -129,24 +129,6 @@ export interface PageAgentCounters extends ReadAheadCounters, Partial<RemotePool
   eventsLost: number;
 }
 
-/** Upper bounds of the buckets of PageAgent.latency. */
-export const READ_BUCKETS_SECONDS = [
-  0.000_05,
-  0.0001,
-  0.000_25,
-  0.0005,
-  0.001,
-  0.002,
-  0.005,
-  0.01,
-  0.025,
-  0.1,
-  0.5,
-  2.5,
-  10,
-  Infinity,
-];
-
 const SLOT = {
   save: 1,
   saveAtShutdown: 2,
@@ -172,7 +154,7 @@ const SETTINGS_FILE = 'postgresql.auto.conf';
 /** Serves absent blocks to the page-in library inside PostgreSQL's processes (pagein/PROTOCOL.md). */
 export class PageAgent {
   /** The time from a request for blocks to its reply. */
-  readonly latency = new LatencyHistogram(READ_BUCKETS_SECONDS);
+  readonly latency = new LatencyHistogram(IO_BUCKETS_SECONDS);
   /** Is told of each single block that a client fetches outside a scan. */
   onRandomRead: ((file: string, block: number) => void) | null = null;
   private readonly server: net.Server;

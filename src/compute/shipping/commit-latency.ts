@@ -4,7 +4,7 @@
  * pauses the stream.
  */
 import type { Lsn } from '../../engine/lsn.js';
-import { LatencyHistogram } from '../nodes/latency-histogram.js';
+import { LatencyHistogram } from '../../base/time/latency-histogram.js';
 
 /** Upper bounds of the buckets. */
 export const COMMIT_BUCKETS_SECONDS = [

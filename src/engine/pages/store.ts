@@ -787,6 +787,7 @@ export class PageStore {
     const oldest = oldestVisible(fork, key.blkno);
     const lastChange = fork instanceof Fork ? fork.lastChange(this.appliedLsn) : lsn;
     const built = this.parts.builder.build(pageKey, key, lsn, oldest, bulk, lastChange);
+    if (built.deltas > 0) this.parts.counters.deltasForReads += built.deltas;
     if (built.page !== bulk?.page) built.page.copy(out, at);
     if (built.version > Math.max(this.kept, this.sharedFrom?.lsn ?? 0)) this.onBuilt?.(key, built.deltas);
     return built.version;

@@ -195,6 +195,8 @@ export class Counters {
   pagesRead = 0;
   pageCacheHits = 0;
   deltasApplied = 0;
+  /** The changes that were applied for reads, and not for images or checks. */
+  deltasForReads = 0;
   /**
    * Deltas for a page that was never written (xlogutils' invalid page); legal only if it is dropped or
    * truncated later.

@@ -70,7 +70,9 @@ const reader: Check = (answer, [readers]) => oneOf((readers as Named[]).map(({ n
 const imageTime = oneOf(['now', 'idle', 'later']);
 const EVENT: Method = { check: () => ({ value: undefined }) };
 
-export const ANSWERS: Readonly<Record<keyof GuardedPolicies, Readonly<Record<string, Method>>>> = {
+export const ANSWERS: Readonly<
+  Record<Exclude<keyof GuardedPolicies, 'figures'>, Readonly<Record<string, Method>>>
+> = {
   readAhead: {
     onRead: { check: prefetch, isRequired: true },
     onHint: { check: prefetch, absent: [] },

@@ -4,10 +4,11 @@
  */
 import { inspect } from 'node:util';
 import { DbError, errorMessage } from '../../base/errors.js';
+import { isObject } from '../../base/rules.js';
 import { ANSWERS, type Check, type GuardedPolicies as Policies } from './answers.js';
 import { MemoryLimit } from './memory-limit.js';
 
-type Kind = keyof Policies;
+type Kind = Exclude<keyof Policies, 'figures'>;
 type Methods = Readonly<Record<string, ((...given: unknown[]) => unknown) | undefined>>;
 
 export interface GuardOptions {
@@ -19,12 +20,15 @@ export interface GuardOptions {
   readonly onError: (err: DbError) => void;
 }
 
+const FIGURES_MAX = 100;
+
 export class PolicyGuard {
   /** Says why each policy that has failed did. */
   readonly errors: string[] = [];
   /** The policies in use that have not failed. Nothing else here refers to them, so their memory can be freed. */
   private readonly own = new Map<Kind, Methods>();
   private readonly memory: MemoryLimit;
+  private report: (() => unknown) | undefined;
 
   /** `kinds`: those that this process uses. Throws USAGE_POLICY if `policies` has the wrong shape. */
   constructor(
@@ -44,6 +48,7 @@ export class PolicyGuard {
       const policy = (policies as Record<Kind, Methods | undefined>)[kind];
       if (policy) this.own.set(kind, policy);
     }
+    this.report = (policies as Policies).figures?.bind(policies);
     this.memory = new MemoryLimit(options.memoryBytes ?? Infinity);
   }
 
@@ -66,6 +71,24 @@ export class PolicyGuard {
   /** The names of the user's policies that are in use. */
   get kinds(): Kind[] {
     return [...this.own.keys()];
+  }
+
+  /** Returns the module's own figures. There are none once it has failed in any way. */
+  figures(): Record<string, number> {
+    if (!this.report) return {};
+    let why: string;
+    try {
+      const answer = this.report();
+      if (answer instanceof Promise) answer.catch(() => undefined); // the promise itself is the error that is reported
+      const entries = isObject(answer) && !(answer instanceof Promise) && Object.entries(answer);
+      if (entries && entries.length <= FIGURES_MAX && entries.every(([, value]) => Number.isFinite(value)))
+        return Object.fromEntries(entries) as Record<string, number>;
+      why = `answered ${shown(answer)}; it must answer an object of at most ${FIGURES_MAX} finite numbers`;
+    } catch (err) {
+      why = `threw: ${thrown(err)}`;
+    }
+    this.complain(`figures() of ${this.options.source} ${why}`);
+    return {};
   }
 
   /** The module has thrown outside a call, so none of its policies can be trusted. */
@@ -98,7 +121,11 @@ export class PolicyGuard {
 
   private fail(kind: Kind, why: string): undefined {
     if (!this.own.delete(kind)) return;
-    const message = `policy ${kind} of ${this.options.source} was replaced by the default: ${why}`;
+    this.complain(`policy ${kind} of ${this.options.source} was replaced by the default: ${why}`);
+  }
+
+  private complain(message: string): void {
+    this.report = undefined;
     this.errors.push(message);
     this.options.onError(new DbError('USAGE_POLICY', message, { hint: 'Fix the policy, and start again.' }));
   }
@@ -136,6 +163,8 @@ function flawOf(policies: unknown, allowed: readonly string[]): string | null {
   if (typeof policies !== 'object' || policies === null)
     return `its function must return an object with any of ${kinds}, not ${shown(policies)}`;
   for (const [kind, policy] of Object.entries(policies) as [string, unknown][]) {
+    if (kind === 'figures' && typeof policy === 'function') continue;
+    if (kind === 'figures') return 'figures must be a function';
     if (!allowed.includes(kind)) return `there is no policy "${kind}"; there are ${kinds}`;
     if (policy === undefined) continue;
     if (typeof policy !== 'object' || policy === null) return `${kind} must be an object with methods`;

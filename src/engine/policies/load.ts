@@ -12,7 +12,7 @@ import type { Policies } from './types.js';
  */
 export function loadPolicies(
   { module, options, memoryBytes }: PolicySettings & { module: string },
-  kinds: readonly (keyof Policies)[],
+  kinds: readonly Exclude<keyof Policies, 'figures'>[],
   onError: (err: DbError) => void,
   log: { info(message: string): void },
 ): PolicyGuard {

@@ -129,7 +129,10 @@ export interface PageName {
 export type ImageTime = 'now' | 'idle' | 'later';
 
 export interface ImagesPolicy {
-  /** A record has changed the page. `changes` counts them since its last image, this one included. */
+  /**
+   * A record has changed the page. `changes` counts them since its last image, this one included, but only those that the
+   * node remembers: it forgets all counts when it starts, and when it has them for 200,000 pages.
+   */
   onChange(page: PageName & { readonly changes: number }): ImageTime;
   /** A read has built the page by applying `deltas` changes. Default: later. */
   onRead?(page: PageName & { readonly deltas: number }): ImageTime;
@@ -163,6 +166,8 @@ export interface Policies {
   readonly cache?: CachePolicy;
   readonly routing?: RoutingPolicy;
   readonly images?: ImagesPolicy;
+  /** Returns up to 100 numbers of your own, by name. It is called whenever the daemon's metrics are read. */
+  figures?(): Readonly<Record<string, number>>;
 }
 
 /** What a module exports as `policies`. Each compute calls it once, and each storage node once for each branch. */

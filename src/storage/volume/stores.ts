@@ -7,6 +7,7 @@ import path from 'node:path';
 import type { Logger } from 'pino';
 import { makeWithParents } from '../../base/absent-files.js';
 import { DbError, errorMessage, isDbError } from '../../base/errors.js';
+import type { PolicyGuard } from '../../engine/policies/guard.js';
 import { loadPolicies } from '../../engine/policies/load.js';
 import { loadPolicy } from '../../engine/lab/own-policy.js';
 import { LogStore, type Damage, type Recovered } from '../../engine/log/index.js';
@@ -32,6 +33,7 @@ import { logDisk } from './log/pretended-disk.js';
 export interface VolumeStores {
   /** Says why a user's policy was replaced by the default. */
   readonly policyErrors: readonly string[];
+  readonly policies: PolicyGuard | null;
   readonly identity: Identity;
   readonly log: LogStore;
   readonly pages: PageStore;
@@ -93,8 +95,15 @@ export async function openStores(
   const walDir = nodeDir === undefined ? claimWalDirectory(config) : null;
   const logDir = logDirectory(dir, nodeDir);
   const policyErrors: string[] = [];
+  const onPolicyError = (err: DbError): void => {
+    policyErrors.push(err.message);
+    logger.error(err.message);
+  };
+  const { module } = config.policies;
+  const guard =
+    module === null ? null : loadPolicies({ ...config.policies, module }, ['images'], onPolicyError, logger);
   // Pages first, for their lock: a second process on this directory fails here.
-  const pages = await openPages(config, onStoreFault, parent ?? null, pool, policyErrors, logger);
+  const pages = await openPages(config, onStoreFault, parent ?? null, pool, { guard, onPolicyError }, logger);
   try {
     const expected = { nodeId, volumeId };
     let identity = Identity.open(dir, expected);
@@ -148,7 +157,7 @@ export async function openStores(
           },
           `this node is a learner (${learner}): it neither votes nor counts until it is repaired`,
         );
-      return { identity, log, pages, acceptor, faults, logDir, policyErrors };
+      return { identity, log, pages, acceptor, faults, logDir, policyErrors, policies: guard };
     } catch (err) {
       await Promise.allSettled([opened?.close()]);
       identity.close();
@@ -169,24 +178,15 @@ async function openPages(
   onFault: OnStoreFault,
   parent: PageStore | null,
   pool: Pool | undefined,
-  policyErrors: string[],
+  policies: { guard: PolicyGuard | null; onPolicyError(err: DbError): void },
   logger: Logger,
 ): Promise<PageStore> {
   const { dir, nodeId, volumeId } = config;
   const directory = path.join(dir, PAGES_DIRECTORY);
   const { replayPolicy } = config.switches;
-  const { module } = config.policies;
-  const onPolicyError = (err: DbError): void => {
-    policyErrors.push(err.message);
-    logger.error(err.message);
-  };
   const options = {
     ...config.pages,
-    guard:
-      module === null
-        ? null
-        : loadPolicies({ ...config.policies, module }, ['images'], onPolicyError, logger),
-    onPolicyError,
+    ...policies,
     ...(replayPolicy !== null && { replay: loadPolicy(replayPolicy) as ReplayPolicy }),
     maxOpenFiles: openFilesLimit() ?? Infinity,
     onFault,

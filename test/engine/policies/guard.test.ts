@@ -186,3 +186,20 @@ describe('the guard of policies', () => {
     }
   });
 });
+
+describe("a module's own figures", () => {
+  it('are passed on, until they are not finite numbers', () => {
+    for (const wrong of [
+      () => ({ n: NaN }),
+      () => 1,
+      () => Promise.reject(new Error()),
+      () => assert.fail(),
+    ]) {
+      const answers = [() => ({ n: 1 }), wrong];
+      const { guard, told } = guarded({ figures: () => answers.shift()!() });
+      assert.deepEqual([guard.figures(), guard.figures(), guard.figures()], [{ n: 1 }, {}, {}]);
+      assert.match(told.join('\n'), /^figures\(\) of \/p.mjs (answered|threw).*$/);
+    }
+    assert.throws(() => guarded({ figures: {} }), /figures must be a function/);
+  });
+});

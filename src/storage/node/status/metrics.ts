@@ -1,6 +1,8 @@
 /** The Prometheus metrics of a storage node for one volume, as tables of name, help text and value. */
 import { collectDefaultMetrics, Registry } from 'prom-client';
+import { IO_BUCKETS_SECONDS } from '../../../base/time/latency-histogram.js';
 import type { Lsn } from '../../../engine/lsn.js';
+import { writtenBytes } from '../../../engine/pages/rocksdb/written-bytes.js';
 import {
   coverageOf,
   type Coverage,
@@ -11,7 +13,15 @@ import { allGroups } from '../../../engine/placement/group-mask.js';
 import { holdsGroup } from '../../../engine/placement/held-groups.js';
 import type { Striping } from '../../../engine/placement/striping.js';
 import { namedGroups, type Placement } from '../../../engine/placement/placement.js';
-import { addMetrics, addTlsMetrics, counter, gauge, type Metric, type Table } from '../../../net/metrics.js';
+import {
+  addHistogram,
+  addMetrics,
+  addTlsMetrics,
+  counter,
+  gauge,
+  type Metric,
+  type Table,
+} from '../../../net/metrics.js';
 import { nodeProblems, PROBLEM_KINDS } from '../../../net/node-problems.js';
 import type { BackupStatus, NodeStatus, RestoringStatus } from '../../../net/node-status.js';
 import type { TlsCredentials } from '../../../net/security/tls.js';
@@ -98,6 +108,10 @@ const IN_STATUS: Readonly<Record<string, Metric<Measured, number>>> = {
 // prettier-ignore
 const STORAGE_METRICS: Table<Measured> = { prefix: 'aurora_storage_', metrics: [
   ...Object.values(IN_STATUS),
+  counter('read_replayed_records_total', 'WAL records applied to build the pages that were read', ({ volume }) => volume.pages.stats.deltasForReads),
+  counter('flush_written_bytes_total', 'Bytes that flushes of the page stores have written, for all branches', () => writtenBytes('flush')),
+  counter('compaction_written_bytes_total', 'Bytes that compactions of the page stores have written, for all branches', () => writtenBytes('compaction')),
+  gauge('policy_figure', "What figures() of a user's policies reports", ({ volume }) => volume.stores.policies?.figures() ?? {}, 'name'),
   gauge('scl_lsn_bytes', 'Position: scl', ({ volume }) => volume.log.durableEnd),
   gauge('commit_lsn_bytes', 'Position: commit', ({ volume }) => commitLsnOf(volume)),
   gauge('applied_lsn_bytes', 'Position: applied', ({ volume }) => volume.pages.appliedLsn),
@@ -208,6 +222,20 @@ export function metricsRegistry(measured: Measured): Registry {
   registry.setDefaultLabels({ node: volume.config.nodeId, volume: volume.id });
   collectDefaultMetrics({ register: registry });
   addMetrics(registry, STORAGE_METRICS, () => measured);
+  addHistogram(
+    registry,
+    'aurora_storage_page_read_duration_seconds',
+    'From a request for pages until they are built, including any wait for WAL',
+    IO_BUCKETS_SECONDS,
+    () => volume.pageService.latency,
+  );
+  addHistogram(
+    registry,
+    'aurora_storage_log_write_duration_seconds',
+    "A write of WAL with its sync: the node's part of a commit",
+    IO_BUCKETS_SECONDS,
+    () => volume.logService.syncTimes.histogram,
+  );
   addMetrics(registry, GOSSIP_METRICS, () => volume.gossip);
   addMetrics(registry, GC_METRICS, () => volume.history.gc);
   addMetrics(registry, DISK_METRICS, () => volume.history.gc);

@@ -4,6 +4,7 @@
  */
 import { setImmediate as turn, setTimeout as sleep } from 'node:timers/promises';
 import { DbError } from '../../../base/errors.js';
+import { IO_BUCKETS_SECONDS, LatencyHistogram } from '../../../base/time/latency-histogram.js';
 import type { Lsn } from '../../../engine/lsn.js';
 import { BLCKSZ } from '../../../engine/page/constants.js';
 import type { SlruName } from '../../../engine/page/slru.js';
@@ -45,6 +46,7 @@ type ForkAt = Omit<PageRun, 'blkno' | 'count'>;
  */
 export class PageService {
   pagesServed = 0;
+  readonly latency = new LatencyHistogram(IO_BUCKETS_SECONDS);
   private readonly runs: PageRuns;
   private readonly pooled: PooledPages | null;
 
@@ -66,11 +68,16 @@ export class PageService {
   getPages(run: PageRun, makesImages: boolean, use: UsePages, cost?: ReadCost): Promise<void> | void {
     checkRange(run.blkno, run.count);
     if (makesImages) clientReads.note();
+    const begunMs = performance.now();
+    const timed: UsePages = (bytes) => {
+      this.latency.observe((performance.now() - begunMs) / 1000);
+      use(bytes);
+    };
     const build = (): Promise<void> | void => {
       this.pagesServed += run.count;
       if (run.count > SHORT_PAGES) this.ingest.scanned();
-      if (!this.pages.needsBackups) return this.runs.build(run, makesImages, use, cost);
-      return fetching(() => this.runs.build(run, makesImages, use, cost), run.blkno + run.count);
+      if (!this.pages.needsBackups) return this.runs.build(run, makesImages, timed, cost);
+      return fetching(() => this.runs.build(run, makesImages, timed, cost), run.blkno + run.count);
     };
     return run.lsn <= this.pages.appliedLsn
       ? build()
