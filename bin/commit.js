@@ -1,7 +1,8 @@
 #!/usr/bin/env node
 /**
  * Part of npm run build: writes the commit of these sources to dist/commit, which is packed with the program.
- * `aurora --version` and `aurora status` show it after the version.
+ * `aurora --version` and `aurora status` show it after the version. Uncommitted changes of the program go to
+ * dist/uncommitted.patch, which the laboratory records with its results.
  */
 import { spawnSync } from 'node:child_process';
 import { existsSync, rmSync, writeFileSync } from 'node:fs';
@@ -9,13 +10,15 @@ import path from 'node:path';
 
 const ROOT = path.dirname(import.meta.dirname);
 const FILE = path.join(ROOT, 'dist', 'commit');
+const PATCH = path.join(ROOT, 'dist', 'uncommitted.patch');
 /** `git archive` puts the commit here (see .gitattributes). npm downloads such an archive for a GitHub address. */
 const ARCHIVED = '$Format:%H$';
 
 /** Returns null if git is missing or refuses. */
 function git(...args) {
-  const { status, stdout } = spawnSync('git', args, { cwd: ROOT, encoding: 'utf8' });
-  return status === 0 ? stdout.trim() : null;
+  const { status, stdout } = spawnSync('git', args, { cwd: ROOT, encoding: 'utf8', maxBuffer: Infinity });
+  // With --no-index, status 1 means that the files differ.
+  return status === (args.includes('--no-index') ? 1 : 0) ? stdout : null;
 }
 
 function commit() {
@@ -35,6 +38,20 @@ function commit() {
   );
   return head.slice(0, 8) + (changes ? '.dirty' : '');
 }
+
+function patch() {
+  if (!existsSync(path.join(ROOT, '.git'))) return '';
+  const program = ['--', 'src', 'commands', 'lab', 'bin'];
+  const diff = (...args) => git('--no-optional-locks', 'diff', '--no-color', '--no-ext-diff', ...args) ?? '';
+  const added = (git('ls-files', '-z', '--others', '--exclude-standard', ...program) ?? '')
+    .split('\0')
+    .slice(0, -1);
+  return diff('HEAD', ...program) + added.map((file) => diff('--no-index', '/dev/null', file)).join('');
+}
+
+const changed = patch();
+if (changed === '') rmSync(PATCH, { force: true });
+else writeFileSync(PATCH, changed);
 
 const found = commit();
 if (found === null) rmSync(FILE, { force: true });

@@ -29,8 +29,7 @@ const SERIES = {
 async function prepare(bench, options, roundTripMs) {
   const rows = bench.plan.quick ? 40_000 : 200_000;
   const compute = { switches: { roundTripUs: roundTripMs * 1000 } };
-  // A distant node shares no memory with the compute.
-  const server = await bench.cluster({ ...options, compute, storage: { pool: { bytes: 0 } } });
+  const server = await bench.cluster({ ...options, compute });
   const setUp = await server.client();
   // Ten rows fill a block, so the query reads every twentieth block.
   await setUp.query(`create table item (id int primary key, name text) with (fillfactor = 10)`);

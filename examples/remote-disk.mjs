@@ -5,13 +5,8 @@
  */
 
 const SERIES = {
-  // One copy, as the disk has. A distant node shares no memory with the compute.
-  OpenAurora: (bench, roundTripUs) =>
-    bench.cluster({
-      storageNodes: 1,
-      compute: { switches: { roundTripUs } },
-      storage: { pool: { bytes: 0 } },
-    }),
+  // One copy, as the disk has.
+  OpenAurora: (bench, roundTripUs) => bench.cluster({ storageNodes: 1, compute: { switches: { roundTripUs } } }),
   // WAL files are recycled. A new one is filled with zeros, which are sent too.
   'remote disk': (bench, roundTripUs) =>
     bench.postgres({ remoteDisk: { roundTripUs }, settings: { wal_keep_size: '0', min_wal_size: '2GB' } }),

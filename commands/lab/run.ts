@@ -6,6 +6,7 @@ import { labWatcher, measuredText } from '../../lab/run/text.js';
 import { DbError } from '../../src/base/errors.js';
 import { dropInheritedSettings } from '../../lab/servers/daemon-settings.js';
 import { removeLeftovers } from '../../lab/servers/leftovers.js';
+import { profilesDaemons } from '../../lab/servers/profiles.js';
 import { UserModules } from '../../lab/servers/user-modules.js';
 import { readHostsFile } from '../../lab/hosts/hosts-file.js';
 import { forHosts, onHosts } from '../../lab/hosts/site.js';
@@ -49,6 +50,14 @@ The --out directory receives report.html with the charts, each chart as a file, 
       description: 'run on the machines in this file, over ssh (see docs/research/LAB-HOSTS.md)',
       helpValue: 'FILE',
     }),
+    keep: Flags.boolean({
+      description: "move the servers' logs and data to the results, with each cluster's last metrics",
+      exclusive: ['hosts'],
+    }),
+    profile: Flags.boolean({
+      description: 'like --keep, with a CPU profile of each daemon; that slows them',
+      exclusive: ['hosts'],
+    }),
     rounds: Flags.integer({
       description: 'how often each point is measured (default: 5, with --quick 3)',
       min: 1,
@@ -84,7 +93,17 @@ The --out directory receives report.html with the charts, each chart as a file, 
         watcher.say(
           'warning: the temporary directory is in memory, so commits are faster than on any disk: set TMPDIR',
         );
-      const options = { experiments, modules, plan, out, openaurora: this.config.version, signal, watcher };
+      const keeps = !file && (profilesDaemons(flags.profile) || flags.keep);
+      const options = {
+        experiments,
+        modules,
+        plan,
+        out,
+        keeps,
+        openaurora: this.config.version,
+        signal,
+        watcher,
+      };
       const results = await (file
         ? onHosts(file, options, (site) => runLab({ ...options, site }))
         : runLab({ ...options, site: THIS_MACHINE }));

@@ -3,14 +3,14 @@ import path from 'node:path';
 import { DbError } from '../../src/base/errors.js';
 import { loadModule } from '../../src/engine/lab/own-policy.js';
 import type { Experiment } from '../../src/experiment/index.js';
-import { bufferSize } from './buffer-size.js';
-import { hardware } from './hardware.js';
-import { quorums } from './quorum.js';
-import { remoteMemory } from './remote-memory.js';
-import { replay } from './replay.js';
-import { sharedStorage } from './shared-storage.js';
-import { thisMachine } from './this-machine.js';
-import { whatIsShipped } from './what-is-shipped.js';
+import bufferSize from './buffer-size.js';
+import hardware from './hardware.js';
+import quorums from './quorum.js';
+import remoteMemory from './remote-memory.js';
+import replay from './replay.js';
+import sharedStorage from './shared-storage.js';
+import thisMachine from './this-machine.js';
+import whatIsShipped from './what-is-shipped.js';
 
 const EXPERIMENTS: readonly Experiment[] = [
   whatIsShipped,
@@ -29,9 +29,14 @@ const TEXTS = ['name', 'question', 'paper', 'method', 'expect'] as const;
 /** Finds the experiments that a name stands for. A name that looks like a path is a user's module. Throws LAB_UNKNOWN, LAB_MODULE. */
 export function chosenExperiments(name: string): readonly Experiment[] {
   if (name === ALL) return EXPERIMENTS;
-  if (name.includes(path.sep) || /\.[cm]?js$/.test(name)) return [ownExperiment(name)];
-  const found = EXPERIMENTS.filter((one) => one.name === name);
-  if (found.length > 0) return found;
+  if (name.includes(path.sep) || /\.[cm]?[jt]s$/.test(name)) return [ownExperiment(name)];
+  return [builtInExperiment(name)];
+}
+
+/** Throws LAB_UNKNOWN. */
+export function builtInExperiment(name: string): Experiment {
+  const found = EXPERIMENTS.find((one) => one.name === name);
+  if (found) return found;
   throw new DbError('LAB_UNKNOWN', `there is no experiment "${name}"`, {
     reaction: 'usage',
     hint: `There are: ${EXPERIMENTS.map((one) => one.name).join(', ')}. For an experiment of your own, give the path of its file.`,

@@ -1,92 +1,149 @@
-/** Experiment: how much of the data must be in the compute's memory, when the rest comes from storage nodes. */
-import type {
-  Bench,
-  Experiment,
-  Figures,
-  Plan,
-  Point,
-  Server,
-  Settings,
-} from '../../src/experiment/index.js';
+/** Experiment: throughput by the size of the buffers, on a local disk, a remote disk, and with the log as the database. */
+import type { Bench, Chart, Experiment, Figures, Plan, Point, Server } from '../../src/experiment/index.js';
+import { until } from '../servers/waiting.js';
+import { assertCount, assertNoShortcut, countsOf } from './counts.js';
 
 const CLIENTS = 8;
+const ROUND_TRIP_US = 200;
 /** Size of pgbench's accounts and their index, for each scale. */
-const KB_PER_SCALE = 15_000;
+const KB_PER_SCALE = 15_400;
 /** Size of PostgreSQL's catalogs, which every query reads. */
 const CATALOGS_KB = 2000;
-/** Share of the data that fits on the disk of the compute with the small disk. */
-const SMALL_DISK = 0.5;
+/** The compute's disk, which has the catalogs, and changed pages until storage has them. */
+const DISK_MB = 4;
+const PAGE_BYTES = 8192;
+/** By how much misses and fetched pages may differ: a share, and the catalogs that new sessions read. */
+const TOLERANCE = 0.03;
+const CATALOG_PAGES = CATALOGS_KB / 8;
+/** Autovacuum would report its misses late. */
+const settings = { autovacuum: 'off' };
 
-const scaleOf = ({ quick }: Plan): number => (quick ? 5 : 40);
-const dataKb = (plan: Plan): number => KB_PER_SCALE * scaleOf(plan);
+const scaleOf = ({ quick }: Plan): number => (quick ? 4 : 40);
 
-type Start = (bench: Bench, settings: Settings) => Promise<Server>;
+/** A server, and the count of the pages that its storage has delivered. */
+type System = (bench: Bench) => Promise<{ server: Server; fetched: () => Promise<number> }>;
 
-function buffers(series: string, percent: number, start: Start): Point {
+const SYSTEMS: Readonly<Record<string, System>> = {
+  async 'local disk'(bench) {
+    const server = await bench.postgres({ settings });
+    const bytes = `select sum(read_bytes)::float8 as n from pg_stat_io where object = 'relation'`;
+    return { server, fetched: async () => (await numberOf(server, bytes)) / PAGE_BYTES };
+  },
+  async 'remote disk'(bench) {
+    const server = await bench.postgres({ settings, remoteDisk: { roundTripUs: ROUND_TRIP_US } });
+    return { server, fetched: async () => (await server.counters()).disk!.readBytes / PAGE_BYTES };
+  },
+  async 'log as the database'(bench) {
+    const switches = { roundTripUs: ROUND_TRIP_US, keepFetched: false, readAhead: false };
+    const compute = { switches, cacheBytes: DISK_MB * 2 ** 20 };
+    const server = await bench.cluster({ storageNodes: 1, settings, compute });
+    const fetched = async (): Promise<number> => {
+      await assertNoShortcut(server);
+      return (await countsOf(server)).nodes('pages_served_total');
+    };
+    return { server, fetched };
+  },
+};
+
+async function numberOf(server: Server, query: string): Promise<number> {
+  const client = await server.client();
+  const { rows } = await client.query<{ n: number }>(query);
+  await client.end();
+  return rows[0]!.n;
+}
+
+/** A session reports its misses when it ends. */
+async function missesOf(server: Server, signal: AbortSignal): Promise<number> {
+  const sessions = `select count(*)::int as n from pg_stat_activity where application_name in ('pgbench', 'prewarm')`;
+  const hasEnded = async (): Promise<boolean> => (await numberOf(server, sessions)) === 0;
+  await until(hasEnded, { failure: 'sessions remain', timeoutMs: 60_000, signal });
+  return numberOf(
+    server,
+    'select sum(heap_blks_read + coalesce(idx_blks_read, 0))::float8 as n from pg_statio_user_tables',
+  );
+}
+
+/** Reads and writes have servers of their own, so that no read finds a page that a write has left on a compute's disk. */
+function point(system: string, kind: 'read' | 'write', percent: number): Point {
   return {
-    series,
+    series: `${system}, ${kind}s`,
     x: percent,
+    group: kind,
     async prepare(bench) {
-      const kb = CATALOGS_KB + Math.round((dataKb(bench.plan) * percent) / 100);
-      const server = await start(bench, { shared_buffers: `${kb}kB` });
-      await bench.fill(server, scaleOf(bench.plan));
-      await server.settle();
-      // Each page was touched before, and memory is full: a cold start is not measured here.
+      const { server, fetched } = await SYSTEMS[system]!(bench);
+      const scale = scaleOf(bench.plan);
+      await bench.fill(server, scale);
+      await server.restart({ shared_buffers: `${CATALOGS_KB + (KB_PER_SCALE * scale * percent) / 100}kB` });
+      // The buffers are full: a cold start is not measured here.
       const client = await server.client();
-      await client.query('create extension pg_prewarm');
-      await client.query(`select pg_prewarm('pgbench_accounts'), pg_prewarm('pgbench_accounts_pkey')`);
+      await client.query(`set application_name = prewarm; create extension pg_prewarm;
+        select pg_prewarm('pgbench_accounts'), pg_prewarm('pgbench_accounts_pkey')`);
       await client.end();
-      await bench.load(server, { clients: CLIENTS, kind: 'read' });
+      await server.settle();
       return {
         async measure(): Promise<Figures> {
-          const reads = await bench.load(server, { clients: CLIENTS, kind: 'read' });
-          const writes = await bench.load(server, { clients: CLIENTS });
-          return { 'reads/s': reads.tps, 'writes/s': writes.tps };
+          const [missesBefore, fetchedBefore] = [await missesOf(server, bench.signal), await fetched()];
+          const { tps, transactions } = await bench.load(server, { clients: CLIENTS, kind });
+          const misses = (await missesOf(server, bench.signal)) - missesBefore;
+          const pages = Math.round((await fetched()) - fetchedBefore);
+          const slack = Math.round(TOLERANCE * misses) + CATALOG_PAGES;
+          // The faster OpenAurora writes, the more misses find a changed page that is still on its disk.
+          const local = kind === 'write' && 'metrics' in server ? Math.round(misses / 2) : 0;
+          assertCount(
+            `pages fetched for ${misses} misses`,
+            pages,
+            Math.max(0, misses - slack - local),
+            misses + slack,
+          );
+          return {
+            [`${kind}s/s`]: tps,
+            misses,
+            'fetched pages': pages,
+            'misses for a transaction': misses / transactions,
+          };
         },
       };
     },
   };
 }
 
-/** One copy: this is about reads. */
-const wholeDisk: Start = (bench, settings) => bench.cluster({ storageNodes: 1, settings });
-const smallDisk: Start = (bench, settings) =>
-  bench.cluster({
-    storageNodes: 1,
-    settings,
-    storage: { pool: { bytes: 0 } },
-    compute: { cacheBytes: Math.round(dataKb(bench.plan) * 1024 * SMALL_DISK) },
-  });
-const postgres: Start = (bench, settings) => bench.postgres({ settings });
+const byBuffers = (title: string, value: string, y: Chart['y']): Chart => ({
+  title,
+  value,
+  kind: 'lines',
+  x: { title: 'shared_buffers, of the data', unit: '%', scale: 'log' },
+  y,
+});
 
-export const bufferSize: Experiment = {
+const experiment: Experiment = {
   name: 'buffer-size',
   question: 'How much of the data must a compute have in memory when storage is remote?',
   paper:
     'X. Pang and J. Wang, Understanding the Performance Implications of the Design Principles in Storage-Disaggregated Databases (SIGMOD 2024). They found that buffers win back most of what reads lose when the disk is at the other end of a network, and less of what writes lose.',
-  method: `pgbench with ${CLIENTS} clients, its one-row query and its TPC-B, on rows chosen at random, so that the share of the data in memory equals the share of queries that find their page there. The size is that of shared_buffers, which has ${CATALOGS_KB} kB more for the catalogs. OpenAurora has one storage node where the default is three, so that it keeps one copy, as PostgreSQL does here. The compute with the small disk has no page pool, like one on another host than the node. A compute keeps on its own disk the pages that it has read: all of them, or as many as fit into ${SMALL_DISK * 100} % of the data's size. PostgreSQL reads from its own disk, which here is the system's memory.`,
+  method: `pgbench with ${CLIENTS} clients, its one-row query or its TPC-B, on rows chosen at random. shared_buffers has a share of the data's size, and ${CATALOGS_KB} kB more for the catalogs. PostgreSQL runs on a local disk, on a remote disk, and as OpenAurora with one storage node, which gets only the log. Remote storage is ${ROUND_TRIP_US} us away. Nothing is read ahead, and no cache lies between it and shared_buffers, except that OpenAurora's compute holds changed pages in about ${DISK_MB} MB until storage has them. Each round compares PostgreSQL's misses with the pages that the remote disk or the storage node has sent, or that were read from the local files. All three kinds of storage answer from the kernel's memory. The remote disk gets changed pages only at a checkpoint, which favours it.`,
   expect:
-    'A page that is neither in memory nor on the disk of the compute costs a request to a storage node, and another page must be evicted for it, so reads depend on the amount of memory. If the disk holds all pages in use they hardly do, because a miss costs the same as in PostgreSQL. With everything in memory, all setups are alike. Writes wait for the WAL, so memory matters less to them.',
+    'With all data in the buffers, the three systems read equally fast. With less, each miss costs remote storage a round trip, so its reads depend on the buffers far more than those of a local disk. A storage node also builds the page, and two daemons pass it on, so its miss costs the most. Every commit waits for a round trip, so large buffers win back less of what writes lose.',
   points: ({ quick }: Plan) =>
-    (quick ? [5, 25, 100] : [5, 10, 25, 50, 100]).flatMap((percent) => [
-      buffers('OpenAurora, one copy', percent, wholeDisk),
-      buffers('OpenAurora, one copy, small disk', percent, smallDisk),
-      buffers('PostgreSQL', percent, postgres),
-    ]),
+    (['read', 'write'] as const).flatMap((kind) =>
+      (quick ? [10, 50, 100] : [5, 10, 25, 50, 100]).flatMap((percent) =>
+        Object.keys(SYSTEMS).map((system) => point(system, kind, percent)),
+      ),
+    ),
   charts: [
-    {
-      title: 'How fast are reads, by the share of the data in memory?',
-      value: 'reads/s',
-      kind: 'lines',
-      x: { title: 'shared_buffers, of the data', unit: '%', scale: 'log' },
-      y: { title: `Reads a second, ${CLIENTS} clients`, unit: '', scale: 'log' },
-    },
-    {
-      title: 'How fast are writes?',
-      value: 'writes/s',
-      kind: 'lines',
-      x: { title: 'shared_buffers, of the data', unit: '%', scale: 'log' },
-      y: { title: `Transactions a second, ${CLIENTS} clients`, unit: '', scale: 'log' },
-    },
+    byBuffers('How fast are reads, by the share of the data in memory?', 'reads/s', {
+      title: `Reads a second, ${CLIENTS} clients`,
+      unit: '',
+      scale: 'log',
+    }),
+    byBuffers('How fast are writes?', 'writes/s', {
+      title: `Transactions a second, ${CLIENTS} clients`,
+      unit: '',
+      scale: 'log',
+    }),
+    byBuffers('How often does a transaction miss?', 'misses for a transaction', {
+      title: 'Misses',
+      unit: '',
+    }),
   ],
 };
+export default experiment;

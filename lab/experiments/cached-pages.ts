@@ -15,6 +15,7 @@ import type { AuroraServer, Bench, Replica, Session } from '../../src/experiment
 import { daemonLogger } from '../../src/base/daemon/daemon-log.js';
 import { until } from '../servers/waiting.js';
 import { quantile } from '../statistics.js';
+import { assertCount, assertNoShortcut, countsOf } from './counts.js';
 
 export const NODES = 6;
 export const COPIES = 3;
@@ -79,17 +80,23 @@ export interface RemoteReads {
   readonly hits: number;
 }
 
+interface Parts {
+  readonly server: AuroraServer;
+  readonly links: StorageLinks;
+  readonly routers: { readonly preferring: ReadRouter; readonly sharing: ReadRouter };
+  readonly tables: readonly RelFileLocator[];
+  readonly blocks: number;
+  readonly lsn: Lsn;
+  readonly isPooled: boolean;
+  readonly signal: AbortSignal;
+}
+
 export class CachedPages {
-  private constructor(
-    private readonly server: AuroraServer,
-    private readonly links: StorageLinks,
-    private readonly routers: { readonly preferring: ReadRouter; readonly sharing: ReadRouter },
-    private readonly tables: readonly RelFileLocator[],
-    private readonly blocks: number,
-    private readonly lsn: Lsn,
-    private readonly isPooled: boolean,
-    private readonly signal: AbortSignal,
-  ) {}
+  private readonly parts: Parts;
+
+  private constructor(parts: Parts) {
+    this.parts = parts;
+  }
 
   static async make(bench: Bench, isPooled: boolean): Promise<CachedPages> {
     const shape = isPooled ? WITH_POOL : WITH_CACHES;
@@ -132,16 +139,8 @@ export class CachedPages {
       await links.close();
       throw err;
     }
-    return new CachedPages(
-      server,
-      links,
-      routers,
-      tables,
-      blocks,
-      parseLsn(rows[0]!.lsn),
-      isPooled,
-      bench.signal,
-    );
+    const lsn = parseLsn(rows[0]!.lsn);
+    return new CachedPages({ server, links, routers, tables, blocks, lsn, isPooled, signal: bench.signal });
   }
 
   /** Starts a replica, which has practised, and has created the tables' files by reading their last blocks. */
@@ -152,15 +151,15 @@ export class CachedPages {
       hedgedReads: false,
       remoteMemory: 'always',
     };
-    const replica = await this.server.addReader('select 1', { compute: { switches } });
+    const replica = await this.parts.server.addReader('select 1', { compute: { switches } });
     const session = await replica.client();
     await session.query(
       `select pg_prewarm('practice' || t, 'read', 'main', b, b)
        from generate_series(0, ${PRACTICE.tables - 1}) t, generate_series(${PRACTICE.blocks - 1}, 0, -${STEP}) b`,
     );
-    const prober = { session, replica, roundTripUs, prefersHolders, firstLocal: this.blocks - 1 };
+    const prober = { session, replica, roundTripUs, prefersHolders, firstLocal: this.parts.blocks - 1 };
     await this.readLocal(prober);
-    if (this.isPooled) await this.connect(prober);
+    if (this.parts.isPooled) await this.connect(prober);
     return prober;
   }
 
@@ -177,12 +176,19 @@ export class CachedPages {
   async readRemote(prober: Prober, depth: number): Promise<RemoteReads> {
     prober.firstLocal -= STEP;
     await this.warm(prober, depth);
-    const counter = this.isPooled ? 'pagesServed' : 'pageCacheHits';
+    const counter = this.parts.isPooled ? 'pagesServed' : 'pageCacheHits';
     const before = await this.total(counter);
+    const fetched = async (): Promise<number> => {
+      const { compute } = await countsOf(prober.replica);
+      return compute('pages_served_total') + compute('remote_memory_hits_total');
+    };
+    const fetchedBefore = await fetched();
     const us = await this.readLocal(prober);
+    await assertNoShortcut(prober.replica);
+    assertCount('pages that crossed the network', (await fetched()) - fetchedBefore, TABLES);
     const share = Math.min(1, ((await this.total(counter)) - before) / TABLES);
     // A node never learns of a hit in its pool.
-    if (this.isPooled) return { us, roundTripUs: prober.roundTripUs, hits: 1 - share };
+    if (this.parts.isPooled) return { us, roundTripUs: prober.roundTripUs, hits: 1 - share };
     const { compute } = await prober.replica.metrics();
     const lateUs = 1e6 * compute['aurora_compute_pretended_round_trip_late_seconds']!;
     return { us, roundTripUs: prober.roundTripUs + lateUs, hits: share };
@@ -190,7 +196,7 @@ export class CachedPages {
 
   /** Safe to repeat. */
   close(): Promise<void> {
-    return this.links.close();
+    return this.parts.links.close();
   }
 
   /** Waits until the compute can read the pool, and has the names of the tables' pages. */
@@ -200,7 +206,7 @@ export class CachedPages {
     await until(isConnected, {
       failure: 'the compute does not reach remote memory',
       timeoutMs: TIMEOUT_MS,
-      signal: this.signal,
+      signal: this.parts.signal,
     });
     for (let i = 0; i < NAMING_READS; i++) {
       prober.firstLocal -= STEP;
@@ -210,11 +216,17 @@ export class CachedPages {
 
   /** Reads the working set at random, as other computes with the same switch would. */
   private async warm({ firstLocal, prefersHolders }: Prober, depth: number): Promise<void> {
-    const router = prefersHolders ? this.routers.preferring : this.routers.sharing;
+    const router = prefersHolders ? this.parts.routers.preferring : this.parts.routers.sharing;
     const size = TABLES * depth;
     const read = (page: number): Promise<Buffer> => {
-      const blkno = (firstLocal + Math.floor(page / TABLES)) % this.blocks;
-      const run = { ...this.tables[page % TABLES]!, fork: ForkNumber.main, blkno, count: 1, lsn: this.lsn };
+      const blkno = (firstLocal + Math.floor(page / TABLES)) % this.parts.blocks;
+      const run = {
+        ...this.parts.tables[page % TABLES]!,
+        fork: ForkNumber.main,
+        blkno,
+        count: 1,
+        lsn: this.parts.lsn,
+      };
       return router.getPages('a page of the working set', run);
     };
     if (size <= NODES * CACHE_PAGES) for (let page = 0; page < size; page++) await read(page);
@@ -222,7 +234,7 @@ export class CachedPages {
   }
 
   private async total(counter: string): Promise<number> {
-    const statuses = await Promise.all(this.links.connected().map((node) => node.status()));
+    const statuses = await Promise.all(this.parts.links.connected().map((node) => node.status()));
     return statuses.reduce((sum, { metrics }) => sum + metrics[counter]!, 0);
   }
 }

@@ -1,5 +1,6 @@
 /** Experiment: what faster disks and networks would be worth, and where the bottleneck goes. */
 import type { AuroraServer, Experiment, Figures, Plan, Point } from '../../src/experiment/index.js';
+import { assertCount, countsOf } from './counts.js';
 
 /** Disks, with the time of a sync in microseconds. The real one is the default. */
 const DISKS: readonly (readonly [name: string, syncUs: number | null])[] = [
@@ -39,7 +40,11 @@ function point([series, syncUs]: (typeof DISKS)[number], roundTripUs: number): P
       await server.settle();
       return {
         async measure(): Promise<Figures> {
-          const { latencyMs, p50 } = await bench.load(server, { clients: 1, script: CHANGE });
+          const before = await countsOf(server);
+          const { latencyMs, p50, transactions } = await bench.load(server, { clients: 1, script: CHANGE });
+          const syncs = (await countsOf(server)).nodes('log_syncs_total') - before.nodes('log_syncs_total');
+          assertCount(`syncs for ${transactions} commits`, syncs, transactions);
+          assertCount('microseconds of a commit', 1000 * latencyMs, (syncUs ?? 0) + roundTripUs);
           const { sync, trip } = await pretended(server, roundTripUs);
           const { tps } = await bench.load(server, { clients: CLIENTS, script: CHANGE });
           return {
@@ -57,7 +62,7 @@ function point([series, syncUs]: (typeof DISKS)[number], roundTripUs: number): P
   };
 }
 
-export const hardware: Experiment = {
+const experiment: Experiment = {
   name: 'hardware',
   question: 'What would persistent memory or RDMA be worth here, and where does the bottleneck go?',
   paper:
@@ -91,3 +96,4 @@ export const hardware: Experiment = {
     },
   ],
 };
+export default experiment;

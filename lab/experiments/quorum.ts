@@ -3,12 +3,14 @@ import type {
   AuroraServer,
   Bench,
   ClusterOptions,
+  Counters,
   Experiment,
   Figures,
   Plan,
   Point,
 } from '../../src/experiment/index.js';
 import { ColdTable } from './cold-table.js';
+import { assertCount } from './counts.js';
 
 const SCALE = 1;
 /** Round trips to a slow node, and to another zone. */
@@ -31,6 +33,11 @@ async function filled(bench: Bench, options: ClusterOptions): Promise<AuroraServ
   return server;
 }
 
+function assertCopies(before: Counters, after: Counters, nodes: number): void {
+  const sent = (after.sentBytes - before.sentBytes) / (after.walBytes - before.walBytes);
+  assertCount('copies sent of the WAL', sent, nodes - 0.5, nodes + 0.5);
+}
+
 /** A point for the cost of copies. */
 function copies(write: number, all: number): Point {
   return {
@@ -45,6 +52,7 @@ function copies(write: number, all: number): Point {
           const before = await server.counters();
           const { tps, transactions } = await bench.load(server, { clients: 8 });
           const after = await server.counters();
+          assertCopies(before, after, all);
           return {
             'latency, 1 client, ms': latencyMs,
             'transactions/s, 8 clients': tps,
@@ -64,7 +72,7 @@ function slowNode(x: string, write: number, slowMs: number): Point {
     x,
     group: 'slow node',
     async prepare(bench) {
-      const roundTripUs = slowMs === 0 ? 0 : { '3': slowMs * 1000 };
+      const roundTripUs = { '3': slowMs * 1000 };
       const server = await filled(bench, { ...quorum(write, 3), compute: { switches: { roundTripUs } } });
       const table = await ColdTable.make(server, bench.plan);
       // That has emptied the compute's caches, and the transactions are to wait for commits, not for reads.
@@ -76,6 +84,7 @@ function slowNode(x: string, write: number, slowMs: number): Point {
       return {
         async measure(): Promise<Figures> {
           const { latencyMs } = await bench.load(server, { clients: 1 });
+          if (write === 3) assertCount('milliseconds of a commit on all nodes', latencyMs, slowMs);
           const { p50, p99 } = await table.read(bench.signal);
           return { 'commit latency, ms': latencyMs, 'read p50, ms': p50, 'read p99, ms': p99 };
         },
@@ -91,11 +100,18 @@ function stalls(x: string, hedgedReads: boolean): Point {
     x,
     group: 'stalls',
     async prepare(bench) {
-      const server = await filled(bench, { ...quorum(2, 3), compute: { switches: { hedgedReads } } });
+      const server = await filled(bench, {
+        ...quorum(2, 3),
+        compute: { switches: { hedgedReads, pagePool: false } },
+      });
       const table = await ColdTable.make(server, bench.plan);
       return {
         async measure(): Promise<Figures> {
           const { p50, p99 } = await server.whileStalling(STALLS, () => table.read(bench.signal));
+          const hedges = Object.entries((await server.metrics()).compute).filter(([name]) =>
+            name.includes('hedges'),
+          );
+          if (!hedgedReads) for (const [name, count] of hedges) assertCount(name, count, 0, 0);
           return { 'half of the reads, ms': p50, '1 in 100 takes longer, ms': p99 };
         },
       };
@@ -123,7 +139,10 @@ function zones(write: number, all: number): Point {
         async measure(): Promise<Figures> {
           const whole = await bench.load(server, { clients: 1 });
           for (const id of lost) await server.killNode(id);
+          const before = await server.counters();
           const without = await bench.load(server, { clients: 1 });
+          assertCopies(before, await server.counters(), all - lost.length);
+          assertCount('milliseconds of a commit in two zones', whole.latencyMs, ZONE_MS);
           for (const id of lost) await server.startNode(id);
           await server.settle();
           return { 'all zones, ms': whole.latencyMs, 'one zone lost, ms': without.latencyMs };
@@ -133,7 +152,7 @@ function zones(write: number, all: number): Point {
   };
 }
 
-export const quorums: Experiment = {
+const experiment: Experiment = {
   name: 'quorum',
   question: 'What does a commit pay for more copies, for a slow node, and for the loss of a zone?',
   paper:
@@ -204,3 +223,4 @@ export const quorums: Experiment = {
     },
   ],
 };
+export default experiment;

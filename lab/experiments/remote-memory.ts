@@ -97,7 +97,7 @@ const byRoundTrip = (title: string, value: string, y: Chart['y']): Chart => ({
   y,
 });
 
-export const remoteMemory: Experiment = {
+const experiment: Experiment = {
   name: 'remote-memory',
   question: "Up to which round trip is the storage nodes' memory quicker than the compute's own disk?",
   paper:
@@ -128,3 +128,4 @@ export const remoteMemory: Experiment = {
     }),
   ],
 };
+export default experiment;

@@ -7,6 +7,7 @@ import { newest, READS, recordedChanges } from '../replay/measure-policy.js';
 import { PageMaker, type Policy, type Read } from '../replay/page-maker.js';
 import { recordedLog } from '../replay/recorded-log.js';
 import { median } from '../statistics.js';
+import { assertCount } from './counts.js';
 
 const POLICIES: Readonly<Record<string, Policy>> = {
   'after a read (default)': {},
@@ -24,9 +25,10 @@ async function made(bench: Bench, coalesce: CoalescePolicy): Promise<PageMaker> 
   return PageMaker.make(await recordedLog(bench), await bench.folder(), { coalesce });
 }
 
-/** Times reads that `choose` lists. Each is made twice, and the second counts: RocksDB has its blocks by then. */
+/** Times reads that `choose` lists. Each is made twice, and the second counts: RocksDB has its blocks by then. Each must replay `records`. */
 function reading(
   maker: PageMaker,
+  records: number,
   choose: (all: Read[]) => Promise<Read[]>,
   bench: Bench,
   close: () => Promise<void>,
@@ -36,7 +38,12 @@ function reading(
     async measure(): Promise<Figures> {
       reads ??= await choose(newest(maker.store, [...new Set(await recordedChanges(bench))]));
       await maker.read(reads);
-      return { 'read of a page, us': median(await maker.read(reads)) };
+      const before = maker.store.stats.deltasForReads;
+      const us = median(await maker.read(reads));
+      // A chain may begin with a record that initialises the page.
+      const replayed = (maker.store.stats.deltasForReads - before) / reads.length;
+      assertCount('records replayed for a read', replayed, records, records + 1);
+      return { 'read of a page, us': us };
     },
     close,
   };
@@ -57,7 +64,9 @@ const chainPoint = (length: number): Point => ({
       }
       return found;
     };
-    return reading(maker, choose, bench, () => bench.shared('chains closed', () => maker.store.close()));
+    return reading(maker, length, choose, bench, () =>
+      bench.shared('chains closed', () => maker.store.close()),
+    );
   },
 });
 
@@ -76,10 +85,11 @@ const versionsPoint = (x: 'kept' | 'removed'): Point => ({
           const begun = performance.now();
           isOver = vacuum.slice(() => performance.now() - begun > SLICE_MS);
         }
+        assertCount('versions removed', vacuum.counters.versionsRemoved, 1);
       }
       return all.slice(0, READS);
     };
-    return reading(maker, choose, bench, () => store.close());
+    return reading(maker, 0, choose, bench, () => store.close());
   },
 });
 
@@ -88,7 +98,14 @@ const policyPoint = (x: string): Point => ({
   x,
   prepare: async (bench) => {
     await recordedLog(bench);
-    return { measure: () => bench.replay(POLICIES[x]!) };
+    return {
+      async measure(): Promise<Figures> {
+        const figures = await bench.replay(POLICIES[x]!);
+        const isLazy = POLICIES[x]!.coalesce?.kind === 'lazy';
+        assertCount('images made', figures['images made']!, isLazy ? 0 : 1, isLazy ? 0 : Infinity);
+        return figures;
+      },
+    };
   },
 });
 
@@ -101,7 +118,7 @@ const byPolicy = (title: string, value: Chart['value'], y: Chart['y']): Chart =>
   y,
 });
 
-export const replay: Experiment = {
+const experiment: Experiment = {
   name: 'replay',
   question: 'When should storage turn WAL into pages, and what do old versions cost?',
   paper:
@@ -151,3 +168,4 @@ export const replay: Experiment = {
     },
   ],
 };
+export default experiment;

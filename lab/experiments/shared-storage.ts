@@ -1,5 +1,15 @@
 /** Experiment: the cost of the n-th reader when it shares the primary's storage, and when it has a copy. */
-import type { Bench, Experiment, Figures, Plan, Point, Reader, Server } from '../../src/experiment/index.js';
+import type {
+  Bench,
+  Experiment,
+  Figures,
+  Plan,
+  Point,
+  Reader,
+  Replica,
+  Server,
+} from '../../src/experiment/index.js';
+import { assertCount, assertNoShortcut, countsOf } from './counts.js';
 
 /** Transactions a second of the load that readers follow: less than either system can do with all readers. */
 const RATE = 50;
@@ -14,8 +24,11 @@ const scaleOf = ({ quick }: Plan): number => (quick ? 5 : 20);
 /** A primary, and as many readers as are wanted just now. */
 class Readers {
   private readonly readers: Reader[] = [];
+  readonly primary: Server;
 
-  constructor(readonly primary: Server) {}
+  constructor(primary: Server) {
+    this.primary = primary;
+  }
 
   static async of(bench: Bench, primary: Server, scale: number): Promise<Readers> {
     await bench.fill(primary, scale);
@@ -30,6 +43,14 @@ class Readers {
       this.readers.push(await this.primary.addReader('select sum(bbalance) from pgbench_branches'));
     return this.readers.at(-1)!;
   }
+}
+
+/** A replica must have read from the storage nodes alone, and a standby must have copied the tables. */
+async function checkReader(reader: Reader | Replica, scale: number): Promise<void> {
+  if (!('metrics' in reader))
+    return assertCount('bytes that the standby has copied', reader.createdBytes, scale * MB_PER_SCALE * MB);
+  await assertNoShortcut(reader);
+  assertCount('pages fetched', (await countsOf(reader)).compute('pages_served_total'), 1);
 }
 
 type Start = (bench: Bench) => Promise<Server>;
@@ -50,6 +71,7 @@ function nth(series: string, start: Start, n: number): Point {
           const lag = await reader.lag(() => bench.load(readers.primary, { clients: CLIENTS, rate: RATE }), {
             pauseMs: 0,
           });
+          await checkReader(reader, scaleOf(bench.plan));
           return { 'first answer, s': reader.createdMs / 1000, 'lag, ms': lag.p50 };
         },
       };
@@ -65,7 +87,9 @@ function sized(series: string, start: Start, scale: number): Point {
       const readers = await readersOf(series, start, scale, bench);
       return {
         async measure(): Promise<Figures> {
-          const { createdMs, createdBytes } = await readers.make(1);
+          const reader = await readers.make(1);
+          await checkReader(reader, scale);
+          const { createdMs, createdBytes } = reader;
           return { 'first answer at this size, s': createdMs / 1000, 'on its disk, MB': createdBytes / MB };
         },
       };
@@ -73,14 +97,16 @@ function sized(series: string, start: Start, scale: number): Point {
   };
 }
 
-const ours: Start = (bench) => bench.cluster();
+/** As on a host of its own, a replica can neither borrow the primary's files nor read the nodes' pool. */
+const ours: Start = (bench) =>
+  bench.cluster({ compute: { switches: { borrowing: false, pagePool: false } } });
 const standbys: Start = (bench) => bench.postgres();
 const SERIES = [
   ['OpenAurora', ours],
   ['PostgreSQL standbys', standbys],
 ] as const;
 
-export const sharedStorage: Experiment = {
+const experiment: Experiment = {
   name: 'shared-storage',
   question: 'What does one more reader cost when the storage is shared?',
   paper:
@@ -127,3 +153,4 @@ export const sharedStorage: Experiment = {
     },
   ],
 };
+export default experiment;

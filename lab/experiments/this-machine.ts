@@ -10,6 +10,7 @@ import { lsn } from '../../src/engine/lsn.js';
 import { logDisk } from '../../src/storage/volume/log/pretended-disk.js';
 import type { Bench, Experiment, Figures, Plan, Point } from '../../src/experiment/index.js';
 import { median } from '../statistics.js';
+import { assertCount } from './counts.js';
 
 /** The WAL of a small transaction. */
 const COMMIT_BYTES = 400;
@@ -25,12 +26,14 @@ const ECHO = `
   server.listen(workerData, () => parentPort.postMessage(server.address()));
 `;
 
-async function waits(times: number, wait: () => Promise<void>): Promise<Figures> {
+/** `bytes` counts what has been synced, or has come back. */
+async function waits(times: number, wait: () => Promise<void>, bytes: () => number): Promise<Figures> {
   const took: number[] = [];
   for (let i = -WARM_UP; i < times; i++) {
     const begun = performance.now();
     await wait();
     if (i >= 0) took.push((performance.now() - begun) * 1000);
+    assertCount('bytes after a wait', bytes(), (WARM_UP + i + 1) * COMMIT_BYTES);
   }
   return { 'median, us': median(took) };
 }
@@ -49,10 +52,11 @@ async function syncs(bench: Bench, logInPlace: boolean): Promise<Figures> {
   ]);
   const bytes = Buffer.alloc(COMMIT_BYTES, 1);
   try {
-    return await waits(times(bench.plan), async () => {
+    const commit = async (): Promise<void> => {
       log.append(log.endLsn, bytes);
       await log.sync();
-    });
+    };
+    return await waits(times(bench.plan), commit, () => log.durableEnd);
   } finally {
     await log.close();
     rmSync(dir, { recursive: true });
@@ -86,7 +90,7 @@ async function roundTrips(bench: Bench, isLocal: boolean): Promise<Figures> {
           back = resolve;
           socket.write(bytes);
         });
-      return await Promise.race([waits(times(bench.plan), trip), broken]);
+      return await Promise.race([waits(times(bench.plan), trip, () => socket.bytesRead), broken]);
     } finally {
       socket.destroy();
     }
@@ -101,7 +105,7 @@ const point = (series: string, x: string, measure: (bench: Bench) => Promise<Fig
   prepare: (bench) => Promise.resolve({ measure: () => measure(bench) }),
 });
 
-export const thisMachine: Experiment = {
+const experiment: Experiment = {
   name: 'this-machine',
   question: 'What do a sync and a message take on this machine, and could they take less?',
   paper:
@@ -134,3 +138,4 @@ export const thisMachine: Experiment = {
     },
   ],
 };
+export default experiment;

@@ -1,5 +1,6 @@
 /** Experiment: pages and WAL to a remote disk, or WAL alone to storage that turns it into pages. */
 import type { Bench, Experiment, Figures, Plan, Point, Server } from '../../src/experiment/index.js';
+import { assertCount } from './counts.js';
 
 const CLIENTS = 8;
 const LOCAL = 'PostgreSQL, local disk';
@@ -17,10 +18,13 @@ const SERVERS: Readonly<Record<string, (bench: Bench) => Promise<Server>>> = {
   [THREE_COPIES]: (bench) => bench.cluster({ storageNodes: 3 }),
 };
 
+/** How often the WAL leaves the host. A remote disk gets at least that much, in whole pages. */
+const COPIES = { [LOCAL]: 0, [REMOTE]: 1, [ONE_COPY]: 1, [THREE_COPIES]: 3 } as Record<string, number>;
+
 /** The bytes that have left a server's host so far. */
-async function sent(server: Server): Promise<{ log: number; pages: number }> {
-  const { sentBytes, disk } = await server.counters();
-  return { log: sentBytes, pages: disk?.pageBytes ?? 0 };
+async function sent(server: Server): Promise<{ wal: number; log: number; pages: number }> {
+  const { walBytes, sentBytes, disk } = await server.counters();
+  return { wal: walBytes, log: sentBytes, pages: disk?.pageBytes ?? 0 };
 }
 
 function point(series: string, seconds: number, { quick }: Plan): Point {
@@ -42,6 +46,15 @@ function point(series: string, seconds: number, { quick }: Plan): Point {
           await client.query('checkpoint');
           await client.end();
           const after = await sent(server);
+          const copies = (after.log - before.log) / (after.wal - before.wal);
+          const [wanted, isDisk] = [COPIES[series]!, series === REMOTE];
+          assertCount('bytes sent for a byte of WAL', copies, 0.9 * wanted, isDisk ? Infinity : 1.1 * wanted);
+          assertCount(
+            'bytes of pages sent',
+            after.pages - before.pages,
+            isDisk ? 1 : 0,
+            isDisk ? Infinity : 0,
+          );
           const each = (kind: 'log' | 'pages'): number => (after[kind] - before[kind]) / transactions / 1000;
           return {
             'transactions/s': tps,
@@ -55,7 +68,7 @@ function point(series: string, seconds: number, { quick }: Plan): Point {
   };
 }
 
-export const whatIsShipped: Experiment = {
+const experiment: Experiment = {
   name: 'what-is-shipped',
   question: 'What is gained by sending only WAL to storage, and no pages?',
   paper:
@@ -93,3 +106,4 @@ export const whatIsShipped: Experiment = {
     },
   ],
 };
+export default experiment;

@@ -1,5 +1,6 @@
 /** The bench of an experiment that runs on the clients' host, with its servers on the others. */
 import type { Bench, ClusterOptions, Figures, Plan, PostgresOptions } from '../../src/experiment/index.js';
+import type { Measured } from '../results/results.js';
 import { BaseBench, LabBench } from '../servers/bench.js';
 import type { ClusterPlan } from '../servers/cluster-plan.js';
 import { checkPostgresOptions } from '../servers/options.js';
@@ -17,6 +18,7 @@ export interface CommandServices {
   findModule(module: string): Promise<string>;
   /** Fetches the logs of all hosts, and returns their number. */
   saveLogs(): Promise<number>;
+  savePartial(measured: Measured): Promise<void>;
 }
 
 /** What each host does for the bench. */

@@ -59,6 +59,7 @@ class HostsSite implements Site {
   /** The copying of modules, one after the other. */
   private copying: Promise<unknown> = Promise.resolve();
   private logsTo = '';
+  private onPartial: RunOptions['onPartial'];
 
   constructor(
     private readonly file: HostsFile,
@@ -71,6 +72,7 @@ class HostsSite implements Site {
       progress: (...step) => watcher.progress(...step),
       findModule: (module) => this.findModule(module),
       saveLogs: () => this.saveLogs(),
+      savePartial: async (measured) => this.onPartial?.(measured),
     } satisfies CommandServices);
   }
 
@@ -79,12 +81,13 @@ class HostsSite implements Site {
     return unlessAborted(this.setUp(), this.signal);
   }
 
-  async run({ name }: Experiment, { plan, logsTo }: RunOptions): Promise<Measured> {
+  async run({ name }: Experiment, { plan, logsTo, onPartial }: RunOptions): Promise<Measured> {
     const { clients } = this.file.roles;
     const { experiment } = this.modules;
     const cwd = process.cwd();
     this.anyLoss.signal.throwIfAborted();
     this.logsTo = logsTo;
+    this.onPartial = onPartial;
     const source = experiment === undefined ? name : realpathSync(experiment);
     const running = this.worker(clients).runExperiment({ source, name, plan, cwd, logsTo });
     const ended = Promise.allSettled([running]);

@@ -141,9 +141,10 @@ export class Worker implements BenchServices {
     const { signal, say } = this.context;
     const watcher: Watcher = { say, progress: (...step) => void this.command.progress(...step) };
     const newBench = (): HostsBench => new HostsBench(this.calls, this.roles, plan, signal, say);
-    const measured = await runExperiment(experiment, { plan, signal, watcher, logsTo, newBench });
     // As results.json will have it: options may hold functions and URLs, which cannot be sent.
-    return JSON.parse(JSON.stringify(measured)) as Measured;
+    const plain = (measured: Measured): Measured => JSON.parse(JSON.stringify(measured)) as Measured;
+    const onPartial = (measured: Measured): Promise<void> => this.command.savePartial(plain(measured));
+    return plain(await runExperiment(experiment, { plan, signal, watcher, logsTo, newBench, onPartial }));
   }
 
   interrupt(): void {

@@ -2,7 +2,8 @@
  * Preloaded into an unmodified PostgreSQL: its data directory is on a remote disk (server.c). The local
  * files stand for the kernel's page cache on the database's host. So a write stays here until a sync; a
  * sync sends every 4 KiB page that was changed since, and waits until the disk has them; and a page that was
- * not read or written since the server's start comes over the network first.
+ * not read or written since the server's start comes over the network first. A page of a relation does so
+ * at every read, unless AURORA_LAB_DISK_CACHE is set.
  *
  * One process at a time syncs a file: PostgreSQL holds WALWriteLock for the WAL, and leaves all else to its
  * checkpointer. So pages that are on their way need no lock. Files that are only read as text are not
@@ -41,6 +42,7 @@ struct state {
 struct tracked {
     struct state *state;
     char *path;
+    bool is_cached;
 };
 
 static struct tracked files[FDS];
@@ -176,7 +178,8 @@ static void track(int fd, const char *path)
     struct state *state = mmap(NULL, sizeof *state, PROT_READ | PROT_WRITE, MAP_SHARED, map_fd, 0);
     if (state == MAP_FAILED) die("mmap");
     real.close(map_fd);
-    files[fd] = (struct tracked){state, strdup(path)};
+    bool is_relation = strncmp(path, "base/", 5) == 0 || strncmp(path, "global/", 7) == 0;
+    files[fd] = (struct tracked){state, strdup(path), !is_relation || getenv("AURORA_LAB_DISK_CACHE")};
 }
 
 static struct tracked *tracked(int fd) { return fd >= 0 && fd < FDS && files[fd].state ? &files[fd] : NULL; }
@@ -200,7 +203,8 @@ static void wanted(int fd, off_t offset, size_t length)
     size_t end = ((size_t) offset + length - 1) / DISK_PAGE + 1;
     for (size_t page = (size_t) offset / DISK_PAGE; page < end && page < PAGES; page++) {
         size_t first = page;
-        while (page < end && page < PAGES && !file->state->is_here[page]) file->state->is_here[page++] = 1;
+        while (page < end && page < PAGES && !(file->is_cached && file->state->is_here[page]))
+            file->state->is_here[page++] = 1;
         if (page == first) continue;
         static char bytes[PIECE];
         for (size_t at = first * DISK_PAGE; at < page * DISK_PAGE; at += PIECE) {

@@ -88,6 +88,7 @@ export async function diskEnvironment(
   { host, port, secret }: DiskAccess,
   dataDir: string,
   isCold: boolean,
+  { kernelCache }: RemoteDiskOptions = {},
 ): Promise<Settings> {
   // Next to the data directory, whose parent belongs to PostgreSQL's account.
   const maps = `${dataDir}-on-disk`;
@@ -104,6 +105,7 @@ export async function diskEnvironment(
     AURORA_LAB_DISK_SECRET: secret,
     AURORA_LAB_DISK_DATA: dataDir,
     AURORA_LAB_DISK_MAPS: maps,
+    ...(kernelCache && { AURORA_LAB_DISK_CACHE: '1' }),
   };
 }
 

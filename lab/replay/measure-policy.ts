@@ -42,6 +42,8 @@ export async function measurePolicy(bench: Bench, policy: Policy): Promise<Figur
     'processor time for 1 MB of log, ms': (processorMs / logBytes) * 1e6,
     'time for 1 MB of log, ms': (elapsedMs / logBytes) * 1e6,
     'kept for 1 MB of log, MB': Number(stdout.split('\t')[0]) / logBytes,
+    'images made': maker.store.stats.imagesCoalesced,
+    'records replayed for reads': maker.store.stats.deltasForReads,
     'first read of a page, us': quantile(first, 0.5),
     'read of a changed page, us': quantile(later, 0.5),
     'slow read (1 in 10), us': quantile(later, 0.9),

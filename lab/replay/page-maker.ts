@@ -30,12 +30,13 @@ export class PageMaker {
   processorMs = 0;
   /** The size of the records. The distance of LSNs would count the unused rest of the last segment too. */
   logBytes = 0;
+  readonly store: PageStore;
+  private readonly ingester: Ingester;
+  private readonly policyFailed: AbortSignal;
 
-  private constructor(
-    readonly store: PageStore,
-    private readonly ingester: Ingester,
-    private readonly policyFailed: AbortSignal,
-  ) {}
+  private constructor(store: PageStore, ingester: Ingester, policyFailed: AbortSignal) {
+    [this.store, this.ingester, this.policyFailed] = [store, ingester, policyFailed];
+  }
 
   /** Makes the pages in `directory`. The store has no cache of pages, and is the caller's to close. */
   static async make(log: RecordedLog, directory: string, policy: Policy): Promise<PageMaker> {

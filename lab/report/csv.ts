@@ -1,7 +1,7 @@
 /** Measurements as CSV (RFC 4180), for other programs to plot. Numbers are not rounded. */
 import type { Distribution, Round, Timeline } from '../../src/experiment/index.js';
-import type { Results } from '../results/results.js';
-import { kindOf } from '../results/shapes.js';
+import { markedName, type Results } from '../results/results.js';
+import { kindOf, SHOWS } from '../results/shapes.js';
 import type { Picture } from './picture.js';
 
 type Row = readonly (string | number)[];
@@ -17,21 +17,20 @@ const csv = (rows: readonly Row[]): string => rows.map((row) => `${row.map(field
 
 /** The values that a chart shows, a row for each point. */
 export function chartCsv({ kind, series }: Picture): string {
+  const hasShares = SHOWS[kind] === 'distribution';
   const rows = series.flatMap(({ name, points }) =>
-    points.map(({ x, median, low, high }) =>
-      kind === 'cdf' ? [name, x, median] : [name, x, median, low, high],
-    ),
+    points.map(({ x, median, low, high }) => (hasShares ? [name, x, median] : [name, x, median, low, high])),
   );
-  return csv([['series', 'x', ...(kind === 'cdf' ? ['share'] : ['median', 'low', 'high'])], ...rows]);
+  return csv([['series', 'x', ...(hasShares ? ['share'] : ['median', 'low', 'high'])], ...rows]);
 }
 
 /** Every measurement of a run, a row for each number. */
 export function resultsCsv({ experiments }: Results): string {
-  const rows = experiments.flatMap(({ name, points }) =>
-    points.flatMap(({ series, x, rounds }) =>
+  const rows = experiments.flatMap((measured) =>
+    measured.points.flatMap(({ series, x, rounds }) =>
       rounds.flatMap((round, i) =>
         Object.entries(round).flatMap(([figure, value]) =>
-          valueRows(value).map((row) => [name, series, x, i + 1, figure, ...row]),
+          valueRows(value).map((row) => [markedName(measured), series, x, i + 1, figure, ...row]),
         ),
       ),
     ),

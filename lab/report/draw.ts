@@ -123,7 +123,10 @@ function curves({ series, kind }: Picture, frame: Frame, font: number): Html[] {
       points.map((point) => frame.at(frame.along(point.x), value(point)));
     const positions = through(({ median }) => median);
     const marked = kind === 'lines' ? positions : spaced(positions, (i + 0.5) / series.length);
-    const marks = [line(i, kind === 'cdf' ? steps(positions, frame.at(0, 0)[1]) : positions, font)];
+    const stairs = (order: readonly Position[]): Position[] => steps(order, frame.at(0, 0)[1]);
+    const path =
+      kind === 'cdf' ? stairs(positions) : kind === 'tail' ? stairs(positions.toReversed()) : positions;
+    const marks = [line(i, path, font)];
     if (kind === 'lines' || (kind === 'timeline' && points.length === 1))
       marks.push(
         ...points.flatMap((point) => errorBar(frame, frame.along(point.x), point, colourOf(i), font)),

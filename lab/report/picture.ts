@@ -193,6 +193,15 @@ const cdf: Data = (chart, shown) => ({
   ),
 });
 
+/** A value counts for its own share, so that the largest has a place on a logarithmic axis. */
+const tail: Data = (chart, shown) => ({
+  series: curves(cellsOf(chart, shown, SHOWS.tail), (rounds) =>
+    cumulative(rounds.map(({ values, counts }) => ({ values: values.map((one) => -one), counts })))
+      .map(({ value, share }) => placed(-value, [chart.y.unit === '%' ? 100 * share : share]))
+      .reverse(),
+  ),
+});
+
 const timeline: Data = (chart, shown) => ({
   series: curves(cellsOf(chart, shown, SHOWS.timeline), (rounds) =>
     Array.from({ length: extremes(rounds.map(({ length }) => length))[1] }, (_, i) =>
@@ -204,7 +213,14 @@ const timeline: Data = (chart, shown) => ({
   ),
 });
 
-const DATA: Readonly<Record<Chart['kind'], Data>> = { lines: plain, bars: plain, stacked, cdf, timeline };
+const DATA: Readonly<Record<Chart['kind'], Data>> = {
+  lines: plain,
+  bars: plain,
+  stacked,
+  cdf,
+  tail,
+  timeline,
+};
 
 function placed(x: number | string, rounds: readonly number[], by = 1): PicturePoint {
   return { x, ...spreadOf(rounds.map((value) => value / by)) };

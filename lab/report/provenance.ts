@@ -46,8 +46,9 @@ const folded = (summary: string, content: Html | readonly Html[]): Html =>
     ${content}
   </details>`;
 
-export function sourcesHtml({ sources = {} }: Results): Html[] {
-  const files = Object.entries(sources).map(([file, text]) =>
+export function sourcesHtml({ sources, uncommitted }: Results): Html[] {
+  const all = { ...sources, ...(uncommitted && { 'The uncommitted change of OpenAurora': uncommitted }) };
+  const files = Object.entries(all).map(([file, text]) =>
     folded(file, html`<pre class="wide">${text}</pre>`),
   );
   return files.length === 0 ? [] : [html`<h2>Source</h2>`, ...files];

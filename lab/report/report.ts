@@ -49,7 +49,7 @@ export function reportPage(results: Results): string {
     ...failed.map(
       ({ name, reason }) =>
         html`<h2>${name}</h2>
-          <p class="failed">Failed, and so not shown: ${reason}</p>`,
+          <p class="failed">Failed, and so not drawn: ${reason}</p>`,
     ),
     ...experiments.map(section),
     ...sourcesHtml(results),
@@ -71,7 +71,13 @@ function section(measured: Measured): Html {
       <dt>Expected</dt>
       <dd>${expect}</dd>
     </dl>
-    ${charts.map((chart) => figure(chart.title, outcomeOf(chart, points)))}
+    ${
+      measured.isPartial
+        ? html`<p class="failed">
+            This is a partial run: only the groups below have finished, so no chart is drawn.
+          </p>`
+        : charts.map((chart) => figure(chart.title, outcomeOf(chart, points)))
+    }
     ${points.flatMap(({ series, x, warnings = [] }) => warnings.map((text) => html`<p class="failed">${`${series}, ${x}, ${text}`}</p>`))}
     <details>
       <summary>All figures: median (lowest to highest)</summary>

@@ -66,14 +66,17 @@ function unlikeHosts({ hosts: a = [] }: Results, { hosts: b = [] }: Results): Un
 const digest = (text: string): string =>
   `sha256 ${createHash('sha256').update(text).digest('hex').slice(0, 12)}`;
 
+const extent = ({ isPartial }: Measured): string => (isPartial ? 'partial' : 'complete');
+
 /** `experiments` are those that both runs have. */
 export function unlikeRuns(
   a: Results,
   b: Results,
   experiments: readonly (readonly [Measured, Measured])[],
 ): Unlike[] {
-  const source = ({ openaurora, postgres, sources = {} }: Results, run: 0 | 1): object => ({
+  const source = ({ openaurora, uncommitted, postgres, sources = {} }: Results, run: 0 | 1): object => ({
     OpenAurora: openaurora,
+    'its uncommitted change': uncommitted && digest(uncommitted),
     PostgreSQL: postgres,
     ...Object.fromEntries(Object.entries(sources).map(([file, text]) => [file, digest(text)])),
     ...Object.fromEntries(
@@ -82,6 +85,9 @@ export function unlikeRuns(
   });
   return [
     ...differing('plan', a.plan, b.plan),
+    ...experiments.flatMap(([one, other]) =>
+      differing('plan', { [one.name]: extent(one) }, { [one.name]: extent(other) }),
+    ),
     ...unlikeMachines('machine', '', a.machine, b.machine),
     ...unlikeHosts(a, b),
     ...differing('source', source(a, 0), source(b, 1)),

@@ -17,11 +17,13 @@ const RESULTS_BYTES_MAX = 128 * MEBIBYTE;
 export interface Results extends Provenance {
   readonly format: 1 | typeof FORMAT;
   readonly openaurora: string;
+  /** How the sources of that build differed from its commit, as a patch. */
+  readonly uncommitted?: string;
   /** ISO 8601. */
   readonly begunAt: string;
   readonly plan: Plan;
   readonly experiments: readonly Measured[];
-  /** Experiments that failed. Nothing of them is in `experiments`. */
+  /** Experiments that failed. `experiments` has the groups that they had finished, as partial. */
   readonly failed: readonly { readonly name: string; readonly reason: string }[];
 }
 
@@ -31,8 +33,13 @@ export interface Measured extends Pick<
   'name' | 'question' | 'paper' | 'method' | 'expect' | 'charts'
 > {
   readonly tookMs: number;
+  /** It has failed or was interrupted, and has only the points of the groups that had finished. */
+  readonly isPartial?: true;
   readonly points: readonly MeasuredPoint[];
 }
+
+/** The name of an experiment in tables. */
+export const markedName = ({ name, isPartial }: Measured): string => (isPartial ? `${name} (partial)` : name);
 
 export interface MeasuredPoint {
   readonly series: string;
@@ -80,7 +87,8 @@ function firstFlaw(value: unknown): string | null {
   const { machine, plan, experiments, failed } = value;
   if (!isText(value['openaurora']) || !isText(value['begunAt'])) return 'they name no release or no time';
   if (!isMachine(machine)) return 'they do not say what machine they are from';
-  const { hosts = [], sources = {}, postgres = '' } = value;
+  const { hosts = [], sources = {}, postgres = '', uncommitted = '' } = value;
+  if (!isText(uncommitted)) return '"uncommitted" is not a text';
   if (!isList(hosts, isHost)) return '"hosts" is not a list of hosts';
   if (!isText(postgres) || !isObject(sources) || !Object.values(sources).every(isText))
     return '"postgres" or one of "sources" is not a text';

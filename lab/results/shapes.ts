@@ -23,6 +23,7 @@ export const SHOWS = {
   bars: 'number',
   stacked: 'number',
   cdf: 'distribution',
+  tail: 'distribution',
   timeline: 'timeline',
 } as const satisfies Record<Chart['kind'], keyof Values>;
 
@@ -74,8 +75,8 @@ export function chartFlaw(chart: unknown): string | null {
   const y = chart['y'] as Chart['y'];
   if (kind === 'stacked' && y.scale === 'log')
     return 'is stacked, and the parts of a bar do not add up on a logarithmic axis';
-  if (kind === 'cdf' && y.unit !== '' && y.unit !== '%')
-    return `is a cdf, whose y is a share: its unit must be "" or "%", not "${y.unit}"`;
+  if (SHOWS[kind] === 'distribution' && y.unit !== '' && y.unit !== '%')
+    return `is a ${kind}, whose y is a share: its unit must be "" or "%", not "${y.unit}"`;
   const x = chart['x'] as Chart['x'];
   if (kind === 'timeline' && x.unit !== '' && x.unit !== 's')
     return `is a timeline, whose x is in seconds: its unit must be "" or "s", not "${x.unit}"`;

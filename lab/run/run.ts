@@ -1,4 +1,4 @@
-/** Runs an experiment: sets its points up, measures them in turn, and leaves nothing behind. */
+/** Runs an experiment: sets its points up, measures them in turn, and leaves nothing behind unless it is asked to. */
 import { DbError, errorMessage, isDbError } from '../../src/base/errors.js';
 import { LabBench, type BaseBench, type Setup } from '../servers/bench.js';
 import { UserModules } from '../servers/user-modules.js';
@@ -19,6 +19,10 @@ export interface RunOptions {
   readonly watcher: Watcher;
   /** Where the logs of its servers go when it fails. */
   readonly logsTo: string;
+  /** Where the directories of its servers go when they have ended. Default: they are removed. */
+  readonly keepIn?: string | undefined;
+  /** Gets all that is measured so far, before each group but the first. */
+  onPartial?(measured: Measured): Promise<void>;
   /** Makes the bench of a group of points. Default: one on this machine. */
   readonly newBench?: () => BaseBench;
   readonly modules?: UserModules;
@@ -47,7 +51,14 @@ export async function runExperiment(experiment: Experiment, options: RunOptions)
   const begun = performance.now();
   const measured = new Map<Point, MeasuredPoint>();
   const total = points.length * plan.rounds;
+  const soFar = (): Measured => ({
+    ...{ name, question, paper, method, expect, charts },
+    tookMs: Math.round(performance.now() - begun),
+    // In the order of the experiment, whatever the groups were.
+    points: points.flatMap((point) => measured.get(point) ?? []),
+  });
   for (const group of groups.values()) {
+    if (measured.size > 0) await options.onPartial?.({ ...soFar(), isPartial: true });
     signal.throwIfAborted();
     const step = (what: string, done: number): void =>
       watcher.progress(measured.size * plan.rounds + done, total, what);
@@ -60,27 +71,16 @@ export async function runExperiment(experiment: Experiment, options: RunOptions)
         ...(warnings.length > 0 && { warnings }),
       });
   }
-  const tookMs = Math.round(performance.now() - begun);
-  // In the order of the experiment, whatever the groups were.
-  return {
-    name,
-    question,
-    paper,
-    method,
-    expect,
-    charts,
-    tookMs,
-    points: points.map((point) => measured.get(point)!),
-  };
+  return soFar();
 }
 
 async function runGroup(
   name: string,
   group: readonly Point[],
-  { plan, signal, watcher, logsTo, newBench, modules = new UserModules() }: RunOptions,
+  { plan, signal, watcher, logsTo, keepIn, newBench, modules = new UserModules() }: RunOptions,
   step: (what: string, done: number) => void,
 ): Promise<Running[]> {
-  const bench = newBench?.() ?? new LabBench(plan, signal, watcher.say, { findModule: modules.find });
+  const bench = newBench?.() ?? new LabBench(plan, signal, watcher.say, { findModule: modules.find, keepIn });
   const running: Running[] = [];
   let at = '';
   let failure: { readonly cause: unknown } | null = null;
@@ -94,6 +94,7 @@ async function runGroup(
     for (const point of group) {
       at = pointName(point);
       step(`setting up ${at}`, 0);
+      bench.owner = at;
       const trial = await point.prepare(bench);
       running.push({ point, trial, servers: bench.takeSetups(), rounds: [], warnings: [] });
       await inspect(running.at(-1)!, 'set-up');
@@ -103,6 +104,7 @@ async function runGroup(
       signal.throwIfAborted();
       at = pointName(one.point);
       step(`round ${round + 1}, ${at}`, done++);
+      bench.owner = at;
       await bench.restoreTables();
       one.rounds.push(checkedRound(await one.trial.measure(round), one.rounds[0]));
       await inspect(one, `round ${round + 1}`);

@@ -7,7 +7,7 @@ import { outcomeOf } from '../report/picture.js';
 import { remarksOn } from '../report/report.js';
 import { ratioText, type Difference } from '../report/compare.js';
 import { spreadText } from '../report/spread.js';
-import type { Measured, MeasuredPoint } from '../results/results.js';
+import { markedName, type Measured, type MeasuredPoint } from '../results/results.js';
 import { terminalProgress } from '../../src/terminal/progress.js';
 import { tableText, type Column } from '../../src/terminal/table.js';
 
@@ -37,10 +37,10 @@ export function labWatcher(say: (line: string) => void): LabOptions['watcher'] &
 }
 
 /** All figures of an experiment: the median of its rounds, and the lowest and highest. */
-export function measuredText({ name, points }: Measured): string {
-  const tables = alike(points).map((some) => {
+export function measuredText(measured: Measured): string {
+  const tables = alike(measured.points).map((some) => {
     const columns: Column<MeasuredPoint>[] = [
-      { title: name, cell: ({ series }) => printable(series) },
+      { title: markedName(measured), cell: ({ series }) => printable(series) },
       { title: '', cell: ({ x }) => printable(String(x)) },
       ...figuresOf(some).map((figure): Column<MeasuredPoint> => ({
         title: printable(figure),

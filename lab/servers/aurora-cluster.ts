@@ -1,10 +1,12 @@
 /** An OpenAurora cluster as a server of the laboratory. */
+import { writeFileSync } from 'node:fs';
+import path from 'node:path';
 import type pg from 'pg';
 import type { CreateOptions } from '../../src/cluster/create/create.js';
 import { freePort } from '../../src/cluster/ports.js';
 import { withNodes } from '../../src/cluster/connections/node-clients.js';
 import { toolAccess } from '../../src/cluster/tls/access.js';
-import { DbError } from '../../src/base/errors.js';
+import { DbError, errorMessage } from '../../src/base/errors.js';
 import type { Trace } from '../../src/engine/trace/trace.js';
 import type { TraceData, TraceOptions } from '../../src/engine/trace/types.js';
 import type {
@@ -42,6 +44,7 @@ import {
   rethrowStart,
 } from './options.js';
 import { SHARED_SETTINGS } from './postgres-instance.js';
+import { nameProfiles } from './profiles.js';
 import { replicaOf, traceOf } from './readers.js';
 import { sql, type AddedReader } from './sessions.js';
 import { untilIdle, until } from './waiting.js';
@@ -52,6 +55,8 @@ const SETTLE_MS = 900_000;
 export interface ClusterContext extends ServerContext {
   /** Checks and completes the settings that a reader has of its own. */
   readerPlan(compute: DaemonSettings): Promise<DaemonSettings>;
+  /** The cluster's directory is examined afterwards. */
+  readonly isKept?: boolean;
 }
 
 interface Compute {
@@ -81,6 +86,7 @@ export class AuroraCluster extends ClusterDriver implements AuroraServer, Inspec
   /** The settings of PostgreSQL that the primary was last started with. */
   private asked: Settings = {};
   private made = 0;
+  private isOpen = false;
 
   constructor(
     readonly root: string,
@@ -121,6 +127,8 @@ export class AuroraCluster extends ClusterDriver implements AuroraServer, Inspec
           this.manager.start({ timeoutMs: DAEMON_MS, settings, signal }),
         ),
       );
+      await this.limitNodes(this.plan.processorShare);
+      this.isOpen = true;
       return this;
     } catch (err) {
       await this.close();
@@ -320,6 +328,7 @@ export class AuroraCluster extends ClusterDriver implements AuroraServer, Inspec
     this.context.signal.throwIfAborted();
     await this.node(id).start(this.plan.nodes[id]!);
     this.killed.delete(id);
+    await this.limitNodes(this.plan.processorShare, [id]);
   }
 
   async whileStalling<T>(stalls: Stalls, work: () => Promise<T>): Promise<T> {
@@ -346,7 +355,24 @@ export class AuroraCluster extends ClusterDriver implements AuroraServer, Inspec
 
   override async close(): Promise<void> {
     await this.inspector.stopping();
-    await super.close();
+    try {
+      await this.limitNodes(null);
+      if (this.context.isKept && this.isOpen) await this.stopForKeeping();
+    } finally {
+      this.isOpen = false;
+      await super.close();
+    }
+  }
+
+  /** Saves the last metrics, and stops the daemons in order, since a killed one writes no profile. */
+  private async stopForKeeping(): Promise<void> {
+    const warn = (what: string) => (err: unknown) =>
+      this.context.say(`warning: ${what}: ${errorMessage(err)}`);
+    await this.metrics()
+      .then((all) => writeFileSync(path.join(this.root, 'metrics.json'), JSON.stringify(all, null, 2)))
+      .catch(warn("a cluster's metrics are not kept"));
+    await this.stop().catch(warn('a cluster has not stopped in order'));
+    await nameProfiles(this.layout).catch(warn("a cluster's profiles lack the names of the sources"));
   }
 
   /** Creates the cluster, and fills `processes`. */
@@ -366,6 +392,10 @@ export class AuroraCluster extends ClusterDriver implements AuroraServer, Inspec
     checkStalls(stalls);
     const running = [...this.processes].flatMap(([id, node]) => (this.killed.has(id) ? [] : node));
     return stall(running, stalls);
+  }
+
+  private async limitNodes(share: number | null = null, ids = [...this.processes.keys()]): Promise<void> {
+    if (this.plan.processorShare !== undefined) for (const id of ids) await this.node(id).limit(share);
   }
 
   private node(id: string): Methods<NodeProcess> {

@@ -2,9 +2,11 @@
  * The bench provides experiments and benchmarks with servers, loads and directories, and removes them when it
  * is closed.
  */
+import { execFile } from 'node:child_process';
 import fs from 'node:fs';
 import os from 'node:os';
 import path from 'node:path';
+import { promisify } from 'node:util';
 import { writePid } from '../../src/base/daemon/pid-file.js';
 import { AuroraCluster, type ClusterContext } from './aurora-cluster.js';
 import { BuildCluster, type BuildOptions } from './build-cluster.js';
@@ -52,11 +54,16 @@ interface Closing {
 /** What an experiment's bench has, unlike a benchmark's. */
 export interface ExperimentParts {
   readonly findModule: ModuleFinder;
+  /** The directories of the servers are moved here in the end, below the names of their points. */
+  readonly keepIn?: string | undefined;
 }
 
 /** All of a bench but the making of servers, which depends on where they run. */
 export abstract class BaseBench implements Bench {
   readonly root = fs.mkdtempSync(path.join(os.tmpdir(), PREFIX));
+  /** The name of the point that new servers and directories belong to. */
+  owner = '';
+  private readonly owners = new Map<string, string>();
   protected readonly findModule: ModuleFinder;
   protected readonly isInspected: boolean;
   /** All servers, including the ones that are still starting. */
@@ -71,7 +78,7 @@ export abstract class BaseBench implements Bench {
     readonly plan: Plan,
     readonly signal: AbortSignal,
     readonly say: (text: string) => void,
-    experiment?: ExperimentParts,
+    private readonly experiment?: ExperimentParts,
   ) {
     this.findModule = experiment?.findModule ?? new UserModules().find;
     this.isInspected = experiment !== undefined;
@@ -151,6 +158,7 @@ export abstract class BaseBench implements Bench {
       started.map((server) => (server.status === 'fulfilled' ? server.value.close() : undefined)),
     );
     for (const result of ended) if (result.status === 'rejected') throw result.reason;
+    if (this.experiment?.keepIn !== undefined) await this.moveTo(this.experiment.keepIn);
     await fs.promises.rm(this.root, { recursive: true, force: true, maxRetries: 3 });
   }
 
@@ -168,7 +176,7 @@ export abstract class BaseBench implements Bench {
         ? Object.fromEntries(nodeIds(options).map((id) => [id, storage(id)]))
         : storage;
     return this.newServer({ kind: 'cluster', ...options, ...(nodes && { storage: nodes }) }, () =>
-      start(plan, { signal, say, isInspected, readerPlan }),
+      start(plan, { signal, say, isInspected, readerPlan, isKept: this.experiment?.keepIn !== undefined }),
     );
   }
 
@@ -186,7 +194,26 @@ export abstract class BaseBench implements Bench {
   }
 
   protected place(kind: string): string {
-    return path.join(this.root, `${kind}${++this.count}`);
+    const name = `${kind}${++this.count}`;
+    this.owners.set(name, this.owner);
+    return path.join(this.root, name);
+  }
+
+  private async moveTo(directory: string): Promise<void> {
+    for (const name of await fs.promises.readdir(this.root)) {
+      // A remote disk lies beside the directory of its server.
+      const owner = this.owners.get(name.split('-')[0]!);
+      if (owner === undefined) continue;
+      const to = path.join(directory, owner.replaceAll(/[^\p{L}\p{N}.]+/gu, '-').slice(0, 60));
+      await fs.promises.mkdir(to, { recursive: true });
+      // Unlike Node.js, mv takes sparse files, sockets and owners to another file system.
+      await promisify(execFile)('mv', [
+        '--backup=numbered',
+        '-T',
+        path.join(this.root, name),
+        path.join(to, name),
+      ]);
+    }
   }
 }
 

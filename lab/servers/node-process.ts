@@ -10,10 +10,16 @@ import { processorMs } from './processor-time.js';
 
 /** How long a daemon may take to start or to end. */
 export const DAEMON_MS = 120_000;
+/** A limited node is checked at each tick of the kernel's accounting, and saves its share for as long as a cgroup does. */
+const CHECK_MS = 10;
+const SAVED_MS = 100;
 
 /** All methods are asynchronous, because the caller may be on another host. */
 export class NodeProcess {
   private timer: NodeJS.Timeout | undefined;
+  private limiter: NodeJS.Timeout | undefined;
+  /** The reasons for which the process is stopped. */
+  private readonly holds = new Set<'stall' | 'limit'>();
 
   constructor(
     private readonly run: string,
@@ -26,6 +32,7 @@ export class NodeProcess {
   }
 
   async kill(): Promise<void> {
+    await this.limit(null);
     if (!(await endDaemon(this.run, storageDaemonName(this.id), 'SIGKILL', DAEMON_MS)))
       throw new DbError('LAB_NODE', `storage node ${this.id} does not end`);
   }
@@ -33,13 +40,28 @@ export class NodeProcess {
   /** Stops the process. It continues after `ms`, or at `resume()`. */
   async pause(ms: number): Promise<void> {
     clearTimeout(this.timer);
-    this.signal('SIGSTOP');
-    this.timer = setTimeout(() => this.signal('SIGCONT'), ms);
+    this.hold('stall', true);
+    this.timer = setTimeout(() => this.hold('stall', false), ms);
   }
 
   async resume(): Promise<void> {
     clearTimeout(this.timer);
-    this.signal('SIGCONT');
+    this.hold('stall', false);
+  }
+
+  /** Stops the running process whenever it has used more than `share` of a processor. Null ends the limit. */
+  async limit(share: number | null): Promise<void> {
+    clearInterval(this.limiter);
+    this.hold('limit', false);
+    if (share === null) return;
+    const pid = storagePid({ run: this.run }, this.id);
+    const excessMs = (): number => processorMs(pid) - share * performance.now();
+    let allowedMs = excessMs();
+    this.limiter = setInterval(() => {
+      const nowMs = excessMs();
+      allowedMs = Math.min(allowedMs, nowMs + share * SAVED_MS);
+      this.hold('limit', nowMs > allowedMs);
+    }, CHECK_MS).unref();
   }
 
   async processorMs(): Promise<number> {
@@ -50,7 +72,11 @@ export class NodeProcess {
     return runningSettings('storage', this.run, storageDaemonName(this.id));
   }
 
-  private signal(name: NodeJS.Signals): void {
+  private hold(reason: 'stall' | 'limit', isHeld: boolean): void {
+    if (this.holds.has(reason) === isHeld) return;
+    if (isHeld) this.holds.add(reason);
+    else this.holds.delete(reason);
+    const name = this.holds.size > 0 ? 'SIGSTOP' : 'SIGCONT';
     signalTo(runningProcess(this.run, storageDaemonName(this.id)), name);
   }
 }

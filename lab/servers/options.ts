@@ -49,12 +49,14 @@ export function nodeIds({ storageNodes = 3 }: Pick<ClusterOptions, 'storageNodes
 
 /** Checks all but the settings of the daemons. Throws LAB_SETTINGS. */
 export function checkClusterOptions(options: ClusterOptions): void {
-  const counts = ['storageNodes', 'copies', 'writeQuorum'];
+  const counts = ['storageNodes', 'copies', 'writeQuorum', 'processorShare'];
   checkNames('bench.cluster()', options, [...counts, 'zones', 'settings', 'storage', 'compute', 'policies']);
   checkCount('storageNodes', options.storageNodes, 1);
   checkCount('copies', options.copies, COPIES_MIN, COPIES_MAX);
   checkCount('writeQuorum', options.writeQuorum, 1);
-  const { zones = [], settings = {}, policies } = options;
+  const { zones = [], settings = {}, policies, processorShare: share = 1 } = options;
+  if (!(typeof share === 'number' && share >= 0.1 && share <= SERVERS_MAX))
+    throw badSetting(`"processorShare" must be a number from 0.1 to ${SERVERS_MAX}, not ${share}`);
   if (!Array.isArray(zones) || !zones.every((zone) => typeof zone === 'string'))
     throw badSetting('"zones" must be a list of names');
   checkComputePostgres(settings);
@@ -65,7 +67,9 @@ export function checkClusterOptions(options: ClusterOptions): void {
 export function checkPostgresOptions(options: PostgresOptions): void {
   checkNames('bench.postgres()', options, ['standbys', 'settings', 'remoteDisk', 'environment', 'route']);
   const { remoteDisk = {} } = options;
-  checkNames('"remoteDisk"', remoteDisk, ['roundTripUs', 'bytesPerSecond']);
+  checkNames('"remoteDisk"', remoteDisk, ['roundTripUs', 'bytesPerSecond', 'kernelCache']);
+  if (![undefined, true, false].includes(remoteDisk.kernelCache))
+    throw badSetting('"kernelCache" must be true or false');
   checkCount('roundTripUs', remoteDisk.roundTripUs, 0, 1e6);
   checkCount('bytesPerSecond', remoteDisk.bytesPerSecond, 1e5, 1e12);
   checkCount('standbys', options.standbys, 0);

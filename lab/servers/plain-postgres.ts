@@ -256,7 +256,7 @@ export class PlainPostgres implements Server, Inspected {
     for (const name of ['wal_sync_method', 'io_method'])
       if (/^(open_|io_uring)/i.test(settings[name] ?? ''))
         throw badSetting(`${name} = ${settings[name]} would bypass the remote disk`);
-    const ofDisk = await diskEnvironment(this.diskAccess, this.primary.dir, isCold);
+    const ofDisk = await diskEnvironment(this.diskAccess, this.primary.dir, isCold, this.options.remoteDisk);
     return { ...own, ...ofDisk, LD_PRELOAD: `${own?.['LD_PRELOAD'] ?? ''} ${ofDisk['LD_PRELOAD']}`.trim() };
   }
 

@@ -23,9 +23,10 @@ export interface Chart {
    * - `stacked`: a bar for each point, in which the figures of `value` lie on top of each other.
    * - `cdf`: a curve for each point's `Distribution`. The x axis has its values, and the y axis the share of
    *   values up to each: from 0 to 1, or to 100 if its unit is "%".
+   * - `tail`: like `cdf`, with the share of values from each on. A logarithmic y axis then shows the rare ones.
    * - `timeline`: a curve for each point's `Timeline`. The x axis has the seconds.
    */
-  readonly kind: 'lines' | 'bars' | 'stacked' | 'cdf' | 'timeline';
+  readonly kind: 'lines' | 'bars' | 'stacked' | 'cdf' | 'tail' | 'timeline';
   readonly x: Axis;
   readonly y: Axis;
   /** The series to show, in this order. Default: all that have the figure. */

@@ -97,7 +97,7 @@ export interface Replica extends Reader, Pick<AuroraServer, 'metrics' | 'trace'>
 export interface ReaderOptions {
   /** The replica takes over when the primary fails. Default: false. */
   readonly failover?: boolean;
-  /** The settings of its daemon, in place of the cluster's. */
+  /** The settings of its daemon, in place of the cluster's. It keeps their simulated network. */
   readonly compute?: DaemonSettings;
 }
 
@@ -128,6 +128,8 @@ export interface RemoteDiskOptions {
   readonly roundTripUs?: number;
   /** For all reads and writes together. Default: no limit. */
   readonly bytesPerSecond?: number;
+  /** A cache without a limit lies above the disk. Default: false, so each miss in shared_buffers reads the disk. */
+  readonly kernelCache?: boolean;
 }
 
 /** A part of a daemon's configuration: docs/reference/REFERENCE.md lists the fields. */
@@ -140,6 +142,8 @@ export interface ClusterOptions {
   readonly copies?: number;
   /** Default: a majority. */
   readonly writeQuorum?: number;
+  /** The share of one processor that each storage node may use, from 0.1 on. Default: no limit. */
+  readonly processorShare?: number;
   /** Names of zones that the nodes are spread over, in turn. */
   readonly zones?: readonly string[];
   /** Settings of PostgreSQL. */

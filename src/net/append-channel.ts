@@ -197,7 +197,7 @@ export class AppendChannel {
 
   /** Sends a frame of encodeChannelAppend; the same one can go to several nodes. */
   send(frame: Buffer): void {
-    if (this.delay) this.delay.after(() => this.socket.write(frame));
+    if (this.delay) this.delay.after(() => this.socket.write(frame), frame.length);
     else writeNow(this.socket, frame);
   }
 
@@ -229,7 +229,7 @@ export class AppendChannel {
           new DbError('NET_PROTOCOL', 'an invalid acknowledgement on an append channel', { cause }),
         );
       }
-      if (this.delay) this.delay.after(() => this.handlers?.onAck(answer));
+      if (this.delay) this.delay.after(() => this.handlers?.onAck(answer), ACK_BYTES);
       else this.handlers?.onAck(answer);
     }
   }

@@ -28,7 +28,7 @@ export class DistantConnection extends Connection {
     if (!this.isOpen) return;
     this.leaving.push(frame);
     this.leavingBytes += frame.length;
-    this.delay.after(() => this.sendNext());
+    this.delay.after(() => this.sendNext(), frame.length);
   }
 
   /** Frames already sent are still delivered, as they would be without a delay. */
@@ -38,7 +38,7 @@ export class DistantConnection extends Connection {
   }
 
   override receive(data: RawData, isBinary: boolean): void {
-    this.delay.after(() => super.receive(data, isBinary));
+    this.delay.after(() => super.receive(data, isBinary), (data as Buffer).length);
   }
 
   private sendNext(): void {

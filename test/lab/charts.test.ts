@@ -331,6 +331,18 @@ ${point},h,2.5,4,
     assert.equal(ticks(chartFiles(run.experiments[0]!)[0]![1], 'below')[0]!.label, String.raw`a, \x1B<b>`);
   });
 
+  it('have the tail of a distribution, whose rarest value fits a logarithmic axis', () => {
+    const rounds = [{ ms: { values: [1, 2, 50], counts: [990, 9, 1] } }];
+    const files = filesOf([{ series: 's', x: 1, rounds }], { kind: 'tail', y: { ...axis(true), unit: '' } });
+    assert.equal(files['made-1.csv'], 'series,x,share\ns,1,1\ns,2,0.01\ns,50,0.001\n');
+    const svg = files['made-1.svg']!;
+    const [x, y] = [ruler(ticks(svg, 'below'), false), ruler(ticks(svg, 'left'), true)];
+    // Between 2 and 50, only the last value is left.
+    const [at, share] = marks(groups(svg, 'series')[0]!, 'line')[0]![2]!;
+    assertNear(at, x(2), 'the step');
+    assertNear(share, y(0.001), 'the share');
+  });
+
   it('are drawn from the longest distribution that a round may have', function () {
     this.timeout(60_000);
     const values = Array.from({ length: 100_000 }, (_, i) => i);
@@ -353,7 +365,7 @@ describe('a chart that cannot be drawn', () => {
           isDbError(err, 'LAB_EXPERIMENT') && /chart "How long\?"/.test(err.message) && why.test(err.message),
         String(why),
       );
-    refused({ kind: 'pie' }, /unknown kind "pie"; the kinds are lines, bars, stacked, cdf, timeline/);
+    refused({ kind: 'pie' }, /unknown kind "pie"; the kinds are lines, bars, stacked, cdf, tail, timeline/);
     refused({ basline: 'a' }, /unknown field "basline"/);
     refused({ y: { ...CHART.y, max: 1 } }, /unknown field "y.max"/);
     refused({ y: { ...CHART.y, scale: 'ln' } }, /unknown y.scale "ln"/);

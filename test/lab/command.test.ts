@@ -3,8 +3,13 @@
  * PostgreSQL. A run leaves nothing behind, however it ends; after a kill the next run cleans up.
  */
 import assert from 'node:assert/strict';
+import { execFile } from 'node:child_process';
 import { existsSync, promises as fs } from 'node:fs';
 import path from 'node:path';
+import { promisify } from 'node:util';
+import { chosenExperiments } from '../../lab/experiments/all.js';
+import { copyExperiment } from '../../lab/experiments/copy.js';
+import { packageRoot } from '../../src/base/package-root.js';
 import type { Results } from '../../lab/results/results.js';
 import { aurora, mustRun, processesWith, type CliOptions, type CliResult } from '../commands/cli.js';
 import { thorough } from '../helpers/thorough.js';
@@ -102,6 +107,20 @@ describe('aurora lab', function () {
     assert.match(compared.stdout, /^0 of 2 figures lie apart[^\n]*\n$/);
   });
 
+  it('keeps the profiles of daemons, with the names of their sources', async () => {
+    await fs.writeFile(temp.path('idle.mjs'), OWN('async () => ({ tps: 1 })'));
+    const args = ['lab', 'run', './idle.mjs', '--rounds', '1', '--profile', '--out', 'kept'];
+    await mustRun(args, { cwd: temp.dir, env: { TMPDIR: temporary } });
+    const root = temp.path('kept/own-servers/OpenAurora-one-client/c1');
+    const names = await fs.readdir(root);
+    for (const kind of ['storage', 'compute']) {
+      const name = names.find((one) => new RegExp(`^${kind}-\\w+\\.\\d+\\.0\\.cpuprofile$`).test(one))!;
+      assert.match(await fs.readFile(path.join(root, name), 'utf8'), new RegExp(`src/${kind}/main\\.ts"`));
+    }
+    assert.ok(names.includes('metrics.json'));
+    assert.deepEqual(await fs.readdir(temporary), []);
+  });
+
   it('cleans up and writes nothing when it is interrupted', async () => {
     const { status, stderr } = await endedBy('SIGINT', 'interrupted');
     assert.equal(status, 130, stderr);
@@ -111,8 +130,24 @@ describe('aurora lab', function () {
     assert.deepEqual(await processesWith(temporary), []);
   });
 
-  it('runs the shortest of its own experiments', async () => {
-    const args = ['lab', 'run', 'this-machine', '--quick', '--rounds', '1', '--out', 'machine'];
+  it('copies each of its own experiments into a project, and runs the shortest', async () => {
+    await fs.mkdir(temp.path('node_modules'));
+    await fs.symlink(packageRoot(), temp.path('node_modules/openaurora'));
+    const copy = (await mustRun(['lab', 'copy', 'this-machine'], { cwd: temp.dir })).trim();
+    const imports = chosenExperiments('all').map(({ name }) => {
+      const file = copyExperiment(name, temp.dir);
+      return `console.log((await import(${JSON.stringify(file)})).default.name);`;
+    });
+    const loaded = await promisify(execFile)(process.execPath, [
+      '--input-type=module',
+      '-e',
+      imports.join(''),
+    ]);
+    assert.deepEqual(
+      loaded.stdout.trim().split('\n'),
+      chosenExperiments('all').map(({ name }) => name),
+    );
+    const args = ['lab', 'run', copy, '--quick', '--rounds', '1', '--out', 'machine'];
     const stdout = await mustRun(args, { cwd: temp.dir, env: { TMPDIR: temporary } });
     assert.match(stdout, /^this-machine[^]*\nsync +file that grows +\d[^]*\n\S+\/machine\/report.html\n$/);
   });

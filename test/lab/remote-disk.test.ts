@@ -30,9 +30,29 @@ describe('a remote disk', function () {
   });
   afterEach(() => bench.close());
 
+  it('is read at each miss in the shared buffers', async () => {
+    const server = await bench.postgres({
+      remoteDisk: {},
+      settings: { shared_buffers: '1MB', autovacuum: 'off' },
+    });
+    const client = await server.client();
+    await client.query('create table t as select generate_series(1, 200000) i');
+    await client.query('select count(*) from t');
+    const before = (await server.counters()).disk!.readBytes;
+    const { rows } = await client.query('explain (analyze, buffers, format json) select count(*) from t');
+    const misses: number = rows[0]['QUERY PLAN'][0].Plan['Shared Read Blocks'];
+    const fetched = ((await server.counters()).disk!.readBytes - before) / 8192;
+    assert.ok(
+      misses > 700 && fetched >= misses && fetched < misses + 100,
+      `${misses} misses, ${fetched} pages`,
+    );
+  });
+
   it('has what PostgreSQL has synced, and returns it when the cache is cold, at its latency and bandwidth', async () => {
     await assert.rejects(bench.postgres({ remoteDisk: { latency: 1 } as object }), /no option "latency"/);
-    const server = await bench.postgres({ remoteDisk: { roundTripUs: 2000, bytesPerSecond: 1e7 } });
+    const server = await bench.postgres({
+      remoteDisk: { roundTripUs: 2000, bytesPerSecond: 1e7, kernelCache: true },
+    });
     const [dataDir, files] = [server.primary.dir, `${server.host}-disk/files`];
     const counts = async (): Promise<DiskCounts> => (await server.counters()).disk!;
     const client = await server.client();

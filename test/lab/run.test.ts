@@ -6,8 +6,11 @@ import { isDbError } from '../../src/base/errors.js';
 import type { Bench, Experiment, Figures, Point } from '../../src/experiment/index.js';
 import { checkCharts } from '../../lab/run/checks.js';
 import { runExperiment, type RunOptions } from '../../lab/run/run.js';
+import { runLab, THIS_MACHINE } from '../../lab/run/lab.js';
+import { compareResults } from '../../lab/report/compare.js';
+import { UserModules } from '../../lab/servers/user-modules.js';
 import { LabBench } from '../../lab/servers/bench.js';
-import type { Measured } from '../../lab/results/results.js';
+import { readResults, type Measured } from '../../lab/results/results.js';
 import { CHART, experiment, PLAN } from './made.js';
 import { useDirectory } from '../helpers/fixture.js';
 
@@ -96,6 +99,34 @@ describe('the run of an experiment', () => {
     });
     assert.deepEqual(events.slice(-2), ['close a', 'close b']);
     assert.equal((await fs.readdir(temp.path('logs'))).length, 2);
+    nothingLeft();
+  });
+
+  it('saves the groups before a failure as a partial run, keeps directories, and warns of a busy machine', async () => {
+    const broken = point('b', 'second', () => assert.fail('no such luck'));
+    const [out, said] = [temp.path('out'), [] as string[]];
+    const watcher = { progress() {}, begins() {}, ends() {}, say: (text: string) => void said.push(text) };
+    const { machine } = await THIS_MACHINE.describe();
+    const site = {
+      ...THIS_MACHINE,
+      describe: async () => ({ machine: { ...machine, load: machine.processors } }),
+    };
+    const experiments = [experiment([point('a', 'first'), broken])];
+    const options = { experiments, site, out, watcher, modules: new UserModules(), signal: stop.signal };
+    await assert.rejects(runLab({ ...options, plan: PLAN, openaurora: '1', keeps: true }), /no such luck/);
+    const saved = readResults(out);
+    const [{ isPartial, points }] = saved.experiments as [Measured];
+    assert.deepEqual([isPartial, points.map(({ x }) => x), saved.failed.length], [true, ['a'], 1]);
+    const read = (file: string): Promise<string> => fs.readFile(path.join(out, file), 'utf8');
+    assert.match(await read('results.csv'), /^made \(partial\),s,a,3,/m);
+    assert.doesNotMatch(await read('report.html'), /<svg/);
+    for (const x of 'ab') assert.equal(await read(`made-servers/s-${x}/f1/server.log`), x);
+    assert.match(said[0]!, /^warning: this machine is busy/);
+    const { unlike } = compareResults({ ...saved, uncommitted: '+a' }, { ...saved, uncommitted: '+b' });
+    assert.deepEqual(
+      unlike.map(({ what }) => what),
+      ['its uncommitted change'],
+    );
     nothingLeft();
   });
 

@@ -2,6 +2,7 @@
 import assert from 'node:assert/strict';
 import { promises as fs } from 'node:fs';
 import { pathToFileURL } from 'node:url';
+import { assertNoShortcut, countsOf } from '../../lab/experiments/counts.js';
 import { LabBench } from '../../lab/servers/bench.js';
 import { clusterPlan } from '../../lab/servers/cluster-plan.js';
 import { parseMetrics } from '../../lab/servers/metrics.js';
@@ -26,6 +27,7 @@ describe('the servers of an experiment', function () {
     const refused: [unknown, RegExp][] = [
       [{ storagenodes: 1 }, /no option "storagenodes"/],
       [{ storageNodes: 0 }, /"storageNodes" must be a whole number from 1 to 64/],
+      [{ processorShare: 0 }, /"processorShare" must be a number from 0.1/],
       [{ copies: 2 }, /"copies" must be a whole number from 3 to 9/],
       [{ compute: { cacheByte: 1 } }, /a compute has no setting "cacheByte"/],
       [{ compute: { switches: { hedged: false } } }, /no setting "switches.hedged"/],
@@ -79,7 +81,7 @@ describe('the servers of an experiment', function () {
       export const policies = ({ broken }) => ({ readAhead: { onRead({ process }) {
         appendFileSync(broken + '.askers', process + ' ');
         return existsSync(broken) ? 'nonsense' : [];
-      } } });`,
+      } }, figures: () => ({ answer: 42 }) });`,
     );
     const server = await bench.cluster({
       storageNodes: 1,
@@ -102,6 +104,13 @@ describe('the servers of an experiment', function () {
     await server.restart({ work_mem: '5120kB' }, { cache: 'warm' });
     assert.ok((await blocksOfScan()) < 50);
     assert.ok((await server.metrics()).nodes['1']!['process_cpu_seconds_total']! > 0);
+    const { compute, nodes } = await countsOf(server);
+    assert.deepEqual(
+      [compute, nodes].map((of) => of('policy_figure{name="answer"}')),
+      [42, 42],
+    );
+    assert.ok(nodes('read_replayed_records_total') >= 6000);
+    for (const name of ['page_read', 'log_write']) assert.ok(nodes(`${name}_duration_seconds_sum`) > 0, name);
     await assert.rejects(server.killNode('2'), /no storage node "2"/);
     await assert.rejects(server.restart({}, { cache: 'hot' as 'warm' }), /"cold" or "warm"/);
 
@@ -131,6 +140,34 @@ describe('the servers of an experiment', function () {
     });
     // The compute that knew of it has ended.
     await assert.rejects(bench.inspect(), /compute primary: .*readAhead/);
+  });
+
+  it('hold readers to the simulated network unless they ask to borrow, and nodes to their share', async () => {
+    const compute = { switches: { bytesPerSecond: 2e6 } };
+    const server = await bench.cluster({ storageNodes: 1, compute, processorShare: 0.1 });
+    const elapsedMs = async (work: () => Promise<unknown>): Promise<number> => {
+      const begun = performance.now();
+      await work();
+      return performance.now() - begun;
+    };
+    const usedMs = async (): Promise<number> =>
+      1000 * (await server.metrics()).nodes['1']!['process_cpu_seconds_total']!;
+    const [beforeMs, begun] = [await usedMs(), performance.now()];
+    for (let i = 0; i < 30; i++) await usedMs();
+    const share = ((await usedMs()) - beforeMs) / (performance.now() - begun);
+    assert.ok(share < 0.125, `the node has used ${share} of a processor`);
+    // Its 1000 rows have 1.6 MB, in the WAL as in the pages.
+    const create = `create table t as select repeat('x', 1600) from generate_series(1, 1000)`;
+    assert.ok((await elapsedMs(() => sql(server, create))) >= 800);
+    await server.settle();
+
+    const far = await server.addReader('select 1', { compute: { switches: { hedgedReads: false } } });
+    assert.ok((await elapsedMs(() => sql(far, 'select count(*) from t'))) >= 800);
+    await assertNoShortcut(far);
+    const near = await server.addReader('select count(*) from t', {
+      compute: { switches: { borrowing: true } },
+    });
+    await assert.rejects(assertNoShortcut(near), /pages borrowed from another compute: counted [1-9]/);
   });
 
   it('are the only ones that get a load, and report the settings of each round', async () => {

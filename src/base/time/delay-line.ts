@@ -45,6 +45,18 @@ const LATE_KEPT = 63;
 
 const nowUs = (): number => Number(process.hrtime.bigint()) / 1000;
 
+/** A link that carries one message after another. */
+export class Bandwidth {
+  private freeUs = 0;
+
+  constructor(private readonly bytesPerSecond: number) {}
+
+  /** Returns the time at which the link will have carried these bytes. */
+  carry(bytes: number): number {
+    return (this.freeUs = Math.max(this.freeUs, nowUs()) + (bytes * 1e6) / this.bytesPerSecond);
+  }
+}
+
 /** Runs callbacks after a fixed delay, in the order of their arrival. */
 export class DelayLine {
   private readonly words = new Int32Array(new SharedArrayBuffer(8));
@@ -56,7 +68,10 @@ export class DelayLine {
   private readonly late = new Float64Array(LATE_KEPT);
   private passed = 0;
 
-  constructor(readonly delayUs: number) {
+  constructor(
+    readonly delayUs: number,
+    private readonly bandwidth: Bandwidth | null = null,
+  ) {
     const { words, moment } = this;
     this.sleeper = new Worker(SLEEPER, { eval: true, workerData: { words, moment } });
     this.sleeper.unref();
@@ -68,9 +83,9 @@ export class DelayLine {
     return known[known.length >> 1] ?? 0;
   }
 
-  /** Calls `pass` when the delay is over. */
-  after(pass: () => void): void {
-    this.waiting.push({ dueUs: nowUs() + this.delayUs, pass });
+  /** Calls `pass` when the delay is over. With a bandwidth, the delay begins once `bytes` have been carried. */
+  after(pass: () => void, bytes = 0): void {
+    this.waiting.push({ dueUs: (this.bandwidth?.carry(bytes) ?? nowUs()) + this.delayUs, pass });
     if (!this.isRunning) void this.run();
   }
 

@@ -1,13 +1,19 @@
-/** Simulated distances to storage nodes: see `roundTripUs` in engine/lab/switches.ts. */
+/** Simulated distances to storage nodes: see `roundTripUs` and `bytesPerSecond` in engine/lab/switches.ts. */
 import { cached } from '../../base/cached.js';
 import type { ComputeSwitches } from '../../engine/lab/switches.js';
-import { DelayLine } from '../../base/time/delay-line.js';
+import { Bandwidth, DelayLine } from '../../base/time/delay-line.js';
 
 export class Distances {
   /** Delay lines by their delay: nodes that are equally far share one. */
   private readonly lines = new Map<number, DelayLine>();
+  private readonly bandwidth: Bandwidth | null;
 
-  constructor(private readonly roundTripUs: ComputeSwitches['roundTripUs']) {}
+  constructor(
+    private readonly roundTripUs: ComputeSwitches['roundTripUs'],
+    bytesPerSecond: number | null = null,
+  ) {
+    this.bandwidth = bytesPerSecond === null ? null : new Bandwidth(bytesPerSecond);
+  }
 
   /** The time that is added to each round trip to a node. */
   extraUs(nodeId: string): number {
@@ -18,7 +24,8 @@ export class Distances {
   /** Returns the delay line to a node; null: no distance is simulated. */
   to(nodeId: string): DelayLine | null {
     const us = this.extraUs(nodeId);
-    return us === 0 ? null : cached(this.lines, us, () => new DelayLine(us / 2));
+    if (us === 0 && this.bandwidth === null) return null;
+    return cached(this.lines, us, () => new DelayLine(us / 2, this.bandwidth));
   }
 
   /** The time by which recent round trips exceeded their setting; 0 when none is simulated. */

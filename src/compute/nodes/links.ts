@@ -136,8 +136,9 @@ export class StorageLinks extends EventEmitter<StorageLinksEvents> {
 
   /** Connects to another volume on the same node, to read from it. The caller closes the client. */
   dialVolume({ nodeId, endpoint }: StorageClient, volumeId: string): Promise<StorageClient> {
-    const { secret, tls, clientId } = this.options;
-    return StorageClient.connect(endpoint, { secret, tls, volumeId, role: 'tool', clientId, nodeId });
+    const { secret, tls, clientId, delayTo } = this.options;
+    const delay = delayTo?.(nodeId);
+    return StorageClient.connect(endpoint, { secret, tls, volumeId, role: 'tool', clientId, nodeId, delay });
   }
 
   connected(): StorageClient[] {

@@ -33,7 +33,7 @@ export async function makeContext(
   const role = config.past === null ? 'compute' : 'tool';
   if (role === 'compute') tls?.assertOf(`compute:${config.name}`);
   const { volumeId, name: clientId, configuration, routes, switches } = config;
-  const distances = new Distances(switches.roundTripUs);
+  const distances = new Distances(switches.roundTripUs, switches.bytesPerSecond);
   const links = new StorageLinks(
     config.storage,
     { secret, tls, volumeId, role, clientId, routes, delayTo: (id) => distances.to(id), log },

@@ -56,10 +56,13 @@ export async function makeDiskCache(
 ): Promise<DiskCache | null> {
   const { config, install, log } = context;
   const limitBytes = config.cacheBytes ?? (await defaultLimit(dirs.root));
-  const eviction = new Eviction((fallback) => context.policies?.policy('cache', fallback) ?? fallback);
+  const eviction = new Eviction((fallback) => {
+    const policy = context.policies?.policy('cache', fallback) ?? fallback;
+    return config.switches.keepFetched ? policy : { ...policy, keeps: () => false };
+  });
   if (limitBytes === 0 && eviction.isOwn)
     throw new DbError('USAGE_POLICY', 'a cache policy has no effect with cacheBytes = 0', {
-      hint: 'Give the cache a size, or leave the policy out.',
+      hint: 'Give the cache a size, or leave out the policy and "switches.keepFetched".',
     });
   if (limitBytes === 0) return null;
   const idleMs = config.cacheBytes === null ? CACHE_IDLE_MS : 0;
@@ -117,7 +120,7 @@ export async function startAgent(
   onFailure(() => pool?.names.close());
   const events = await onDisk(context, () => listenToLibrary(context, dirs, source));
   onFailure(() => events.close());
-  const readAhead = defaultReadAhead();
+  const readAhead = defaultReadAhead(config.switches.readAhead ? {} : { windowBlocks: 0 });
   const refusals = new RefusalLog(log, 'page request');
   const agent = new PageAgent(source, {
     socketPath: dirs.agentSocket,

@@ -14,7 +14,7 @@ import {
   type Values,
 } from '../../base/daemon/settings.js';
 import { DbError } from '../../base/errors.js';
-import { BOOLEAN, isObject, number, oneOf, orNull, rule, text } from '../../base/rules.js';
+import { BOOLEAN, isObject, number, oneOf, orNull, rule, text, whole } from '../../base/rules.js';
 
 /** Longer than the delay of any usable disk or network. */
 const DELAY_US_MAX = 1_000_000;
@@ -50,10 +50,14 @@ const OF_COMPUTE = {
    * all holders share them.
    */
   preferredHolders: setting(BOOLEAN, true),
-  /** Whether PostgreSQL reads pages from the pool itself. Otherwise each comes from a storage node. */
+  /** Whether PostgreSQL reads pages from the pool itself. Otherwise each comes from a storage node. Off if a network is simulated. */
   pagePool: setting(BOOLEAN, true),
-  /** Whether branches, replicas and point-in-time computes read unchanged blocks from the files of other computes on this host. */
+  /** Whether branches, replicas and point-in-time computes read unchanged blocks from the files of other computes on this host. Off if a network is simulated. */
   borrowing: setting(BOOLEAN, true),
+  /** Whether the compute's disk keeps the blocks that are fetched. Otherwise it has only catalogs, and blocks that PostgreSQL has written. */
+  keepFetched: setting(BOOLEAN, true),
+  /** Whether the default policy fetches blocks ahead of scans. */
+  readAhead: setting(BOOLEAN, true),
   /**
    * Whether pools that nodes serve as remote memory are read: `auto`, `off`, or `always`, even if the pool is on this
    * host.
@@ -61,6 +65,8 @@ const OF_COMPUTE = {
   remoteMemory: setting(oneOf(['auto', 'off', 'always']), 'auto'),
   /** Extra round-trip time to a storage node, in microseconds: for all nodes, or by a node's id. In the laboratory only. */
   roundTripUs: setting(DELAYS, 0),
+  /** Simulated bandwidth to all storage nodes together, for both directions. null: no limit. In the laboratory only. */
+  bytesPerSecond: setting(orNull(whole(1e5, 1e12)), null),
 };
 
 export type StorageSwitches = Values<typeof OF_STORAGE>;
@@ -73,9 +79,18 @@ export function storageSwitches(given: unknown, volumeId: string): StorageSwitch
   return allowed(OF_STORAGE, given, volumeId, ['syncUs', 'replayPolicy']);
 }
 
-/** Like storageSwitches(). */
+/** The switches that simulate a compute's network. */
+export const NETWORK_SWITCHES = ['roundTripUs', 'bytesPerSecond'] as const;
+
+/**
+ * Like storageSwitches(). The pool and borrowed files would bypass a simulated network, so they are then used only if
+ * `given` names them. That holds for a round trip of 0 too, or the first point of a curve would differ from the rest.
+ */
 export function computeSwitches(given: unknown, volumeId: string): ComputeSwitches {
-  return allowed(OF_COMPUTE, given, volumeId, ['roundTripUs']);
+  const switches = allowed(OF_COMPUTE, given, volumeId, NETWORK_SWITCHES);
+  if (!isLabVolume(volumeId) || !isObject(given) || !NETWORK_SWITCHES.some((name) => name in given))
+    return switches;
+  return { ...switches, borrowing: false, pagePool: switches.remoteMemory === 'always', ...given };
 }
 
 function allowed<S extends Schema>(

@@ -19,6 +19,8 @@ import {
 const ORDINARY = randomUUID();
 const LAB = labVolumeId(randomUUID());
 
+const DISTANT = { pagePool: false, borrowing: false };
+
 describe("the laboratory's switches", () => {
   it('default to the values of production', () => {
     assert.deepEqual(storageSwitches(undefined, ORDINARY), STORAGE_SWITCHES);
@@ -37,12 +39,24 @@ describe("the laboratory's switches", () => {
         () => of(given, ORDINARY),
         (err) => isDbError(err, 'LAB_ONLY') && err.reaction === 'usage',
       );
-      assert.deepEqual(of(given, LAB), { ...of({}, LAB), ...given });
+      assert.deepEqual(of(given, LAB), { ...of({}, LAB), ...(of === computeSwitches && DISTANT), ...given });
     };
     refused({ syncUs: 0 }, storageSwitches);
     refused({ replayPolicy: '/policy.mjs' }, storageSwitches);
     refused({ roundTripUs: 100 }, computeSwitches);
     refused({ roundTripUs: { 1: 100, 2: 0.5 } }, computeSwitches);
+    refused({ bytesPerSecond: 1e6 }, computeSwitches);
+  });
+
+  it('bypass a simulated network only where they ask for that', () => {
+    const shortcuts = (given: object, id = LAB): boolean[] => {
+      const { pagePool, borrowing } = computeSwitches({ roundTripUs: 0, ...given }, id);
+      return [pagePool, borrowing];
+    };
+    assert.deepEqual(shortcuts({}), [false, false]);
+    assert.deepEqual(shortcuts({}, ORDINARY), [true, true]);
+    assert.deepEqual(shortcuts({ borrowing: true }), [false, true]);
+    assert.deepEqual(shortcuts({ remoteMemory: 'always' }), [true, false]);
   });
 
   it('are refused with the name of the wrong one', () => {
