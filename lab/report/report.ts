@@ -49,7 +49,7 @@ export function reportPage(results: Results): string {
     ...failed.map(
       ({ name, reason }) =>
         html`<h2>${name}</h2>
-          <p class="failed">Failed, and so not drawn: ${reason}</p>`,
+          <p class="failed">Failed, and so not shown: ${reason}</p>`,
     ),
     ...experiments.map(section),
     ...sourcesHtml(results),

@@ -144,7 +144,7 @@ describe('the servers of an experiment', function () {
 
   it('hold readers to the simulated network unless they ask to borrow, and nodes to their share', async () => {
     const compute = { switches: { bytesPerSecond: 2e6 } };
-    const server = await bench.cluster({ storageNodes: 1, compute, processorShare: 0.1 });
+    const server = await bench.cluster({ storageNodes: 1, compute, processorShare: 0.25 });
     const elapsedMs = async (work: () => Promise<unknown>): Promise<number> => {
       const begun = performance.now();
       await work();
@@ -155,11 +155,12 @@ describe('the servers of an experiment', function () {
     const [beforeMs, begun] = [await usedMs(), performance.now()];
     for (let i = 0; i < 30; i++) await usedMs();
     const share = ((await usedMs()) - beforeMs) / (performance.now() - begun);
-    assert.ok(share < 0.125, `the node has used ${share} of a processor`);
+    assert.ok(share < 0.3, `the node has used ${share} of a processor`);
     // Its 1000 rows have 1.6 MB, in the WAL as in the pages.
     const create = `create table t as select repeat('x', 1600) from generate_series(1, 1000)`;
     assert.ok((await elapsedMs(() => sql(server, create))) >= 800);
-    await server.settle();
+    await sql(server, 'checkpoint');
+    await server.caughtUp();
 
     const far = await server.addReader('select 1', { compute: { switches: { hedgedReads: false } } });
     assert.ok((await elapsedMs(() => sql(far, 'select count(*) from t'))) >= 800);

@@ -1,6 +1,5 @@
 /** Summaries of a range of WAL, in one table each: bytes by record type as bars, by relation, or by time. */
 import { cached } from '../../base/cached.js';
-import { printable } from '../../base/printable.js';
 import { endTimeOf, parseXactEnd } from '../../engine/control/xact-record.js';
 import { formatLsn, INVALID_LSN, type Lsn } from '../../engine/lsn.js';
 import { imageBytes } from '../../engine/wal/describe.js';
@@ -61,6 +60,8 @@ export function walSummary(kind: SummaryKind, per: 'rmgr' | 'record', names?: Na
 }
 
 const BAR_MAX = 40;
+/** The numbers of a relation always fit. */
+const NAME_MIN = 32;
 /** In place of a relation, for records that change no block. */
 const NONE = 'none';
 
@@ -167,9 +168,11 @@ class ByRelation implements WalSummary {
   text(width: number): string {
     const rows = this.rows();
     const total = rows.reduce((sum, { bytes }) => sum + bytes, 0);
+    const room = Math.max(NAME_MIN, width - 36);
+    const fitted = (name: string): string => (name.length > room ? `${name.slice(0, room - 1)}…` : name);
     const lines = tableLines(
       [
-        { title: 'relation', cell: ({ relation, name }) => printable(name ?? relation) },
+        { title: 'relation', cell: ({ relation, name }) => fitted(name ?? relation) },
         { title: 'records', align: 'right', cell: ({ records }) => String(records) },
         { title: 'blocks', align: 'right', cell: ({ blocks }) => String(blocks) },
         {

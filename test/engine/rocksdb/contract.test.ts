@@ -19,6 +19,7 @@ import { isDbError } from '../../../src/base/errors.js';
 import { AFTER_LAST_KEY, FIRST_KEY } from '../../../src/engine/pages/rocksdb/binding.js';
 import { loadAddon } from '../../../src/engine/pages/rocksdb/addon.js';
 import { Family } from '../../../src/engine/pages/rocksdb/family.js';
+import { writtenBytes } from '../../../src/engine/pages/rocksdb/written-bytes.js';
 import type { Rocks } from '../../../src/engine/pages/rows/rocks.js';
 import { finish } from '../../../src/engine/pages/rows/scan.js';
 import { eventually, PATIENCE_MS } from '../../helpers/cluster.js';
@@ -159,6 +160,19 @@ describe('RocksDB', () => {
       assert.deepEqual(content(db), numbers(0, 10));
       assert.deepEqual(scratch.faults, []);
     }).timeout(2 * PATIENCE_MS);
+
+  it('counts the bytes of flushes and of compactions apart', async () => {
+    const db = await open();
+    const [flushed, compacted] = [writtenBytes('flush')!, writtenBytes('compaction')!];
+    fill(db, 0, 10_000);
+    await db.flush();
+    const bytes = dataFiles(scratch.dir).reduce((sum, file) => sum + statSync(file).size, 0);
+    const share = (writtenBytes('flush')! - flushed) / bytes;
+    assert.ok(share >= 1 && share < 1.1, `${share} of the files' size`);
+    assert.ok(writtenBytes('compaction')! - compacted < bytes / 100);
+    db.reclaimPurged(finish(db.purgeInSteps(key(2000), key(10_000))));
+    await eventually('the rest is rewritten', () => writtenBytes('compaction')! - compacted > bytes / 6);
+  }).timeout(2 * PATIENCE_MS);
 
   it('is emptied but for its first keys, and filled again', async () => {
     const db = await open();
