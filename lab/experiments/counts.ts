@@ -23,9 +23,9 @@ export async function countsOf(
   };
 }
 
-/** Throws if the compute has taken any page from another compute's files, or from this host's pool. */
+/** Throws if the compute has taken any page from another compute's files, or from the pool. */
 export async function assertNoShortcut(server: Pick<AuroraServer, 'metrics'>): Promise<void> {
   const { compute } = await countsOf(server);
   assertCount('pages borrowed from another compute', compute('pages_borrowed_total'), 0, 0);
-  assertCount('pages read from the pool', compute('pool_hits_total'), 0, compute('remote_memory_hits_total'));
+  assertCount('pages read from the pool', compute('pool_hits_total'), 0, 0);
 }

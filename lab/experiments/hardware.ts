@@ -40,10 +40,11 @@ function point([series, syncUs]: (typeof DISKS)[number], roundTripUs: number): P
       await server.settle();
       return {
         async measure(): Promise<Figures> {
-          const before = await countsOf(server);
+          const synced = async (): Promise<number> =>
+            (await countsOf(server)).nodes('log_write_duration_seconds_count');
+          const before = await synced();
           const { latencyMs, p50, transactions } = await bench.load(server, { clients: 1, script: CHANGE });
-          const syncs = (await countsOf(server)).nodes('log_syncs_total') - before.nodes('log_syncs_total');
-          assertCount(`syncs for ${transactions} commits`, syncs, transactions);
+          assertCount(`syncs for ${transactions} commits`, (await synced()) - before, transactions);
           assertCount('microseconds of a commit', 1000 * latencyMs, (syncUs ?? 0) + roundTripUs);
           const { sync, trip } = await pretended(server, roundTripUs);
           const { tps } = await bench.load(server, { clients: CLIENTS, script: CHANGE });

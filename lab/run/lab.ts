@@ -124,7 +124,7 @@ async function runOne(
  * mixed.
  */
 export async function makeEmpty(out: string, what = 'results'): Promise<boolean> {
-  const hint = 'Name another directory, or remove this one.';
+  const hint = `Name another directory${what === 'results' ? ' with --out' : ''}, or remove this one.`;
   const refused = (why: string, cause?: unknown): DbError =>
     new DbError('LAB_OUT', `cannot write ${what} to "${out}": ${why}`, { reaction: 'usage', hint, cause });
   try {
