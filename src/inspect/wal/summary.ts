@@ -10,6 +10,9 @@ import { percent, shortBytes } from '../../terminal/units.js';
 
 export type SummaryKind = 'chart' | 'relation' | 'tps';
 
+/** The names of relations, by `SPC/DB/REL`. */
+export type Names = ReadonlyMap<string, string>;
+
 /** Accepts records in WAL order. */
 export interface WalSummary {
   add(rec: WalRecord): void;
@@ -33,6 +36,8 @@ export interface RelationsJson extends SpanJson {
   rows: {
     /** SPC/DB/REL, or `none`. */
     relation: string;
+    /** Its name now, if PostgreSQL was asked and knows it. */
+    name?: string;
     records: number;
     /** The number of different blocks that were changed. */
     blocks: number;
@@ -49,12 +54,14 @@ export interface RatesJson extends SpanJson {
 }
 
 /** `per`: what the chart's bars stand for. */
-export function walSummary(kind: SummaryKind, per: 'rmgr' | 'record'): WalSummary {
+export function walSummary(kind: SummaryKind, per: 'rmgr' | 'record', names?: Names): WalSummary {
   if (kind === 'chart') return new Chart(per);
-  return kind === 'relation' ? new ByRelation() : new ByTime();
+  return kind === 'relation' ? new ByRelation(names) : new ByTime();
 }
 
 const BAR_MAX = 40;
+/** The numbers of a relation always fit. */
+const NAME_MIN = 32;
 /** In place of a relation, for records that change no block. */
 const NONE = 'none';
 
@@ -138,6 +145,8 @@ class ByRelation implements WalSummary {
   private readonly span = new Span();
   private readonly sums = new Map<string, RelationSums>();
 
+  constructor(private readonly names?: Names) {}
+
   add(rec: WalRecord): void {
     this.span.add(rec);
     const names = new Set(
@@ -159,9 +168,11 @@ class ByRelation implements WalSummary {
   text(width: number): string {
     const rows = this.rows();
     const total = rows.reduce((sum, { bytes }) => sum + bytes, 0);
+    const room = Math.max(NAME_MIN, width - 36);
+    const fitted = (name: string): string => (name.length > room ? `${name.slice(0, room - 1)}…` : name);
     const lines = tableLines(
       [
-        { title: 'relation', cell: ({ relation }) => relation },
+        { title: 'relation', cell: ({ relation, name }) => fitted(name ?? relation) },
         { title: 'records', align: 'right', cell: ({ records }) => String(records) },
         { title: 'blocks', align: 'right', cell: ({ blocks }) => String(blocks) },
         {
@@ -188,6 +199,7 @@ class ByRelation implements WalSummary {
     return [...this.sums]
       .map(([relation, { records, blocks, recordBytes, fpiBytes }]) => ({
         relation,
+        name: this.names?.get(relation),
         records,
         blocks: blocks.size,
         recordBytes: Math.round(recordBytes),
