@@ -119,7 +119,8 @@ async function countByIndexes(client: pg.Client): Promise<Record<string, unknown
   for (const [index, where] of Object.entries(NEW_BY_INDEX)) {
     const needsBitmap = /gin|brin/.test(index);
     await client.query(`set enable_seqscan = off; set enable_bitmapscan = ${needsBitmap}`);
-    const sql = `select count(id)::int as n from job where ${where}`;
+    // PostgreSQL 19 would count a column without nulls by any index.
+    const sql = `select count(abs(id))::int as n from job where ${where}`;
     assert.match(JSON.stringify((await client.query(`explain ${sql}`)).rows), new RegExp(index));
     counts[index] = (await client.query<{ n: number }>(sql)).rows[0]!.n;
   }

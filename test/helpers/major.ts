@@ -4,6 +4,9 @@ import { findPostgres, type PgInstall } from '../../src/postgres/install.js';
 import { DEFAULT_MAJOR, requestedMajor, type Major } from '../../src/engine/majors.js';
 
 export const TEST_MAJOR: Major = requestedMajor(process.env['PG_MAJOR'] ?? DEFAULT_MAJOR.postgresMajor);
+/** Client programs have this version, and upgrades lead to it. */
+export const NEWER_MAJOR: Major =
+  TEST_MAJOR.postgresMajor > DEFAULT_MAJOR.postgresMajor ? TEST_MAJOR : DEFAULT_MAJOR;
 
 export function testPostgres({
   postgresMajor,

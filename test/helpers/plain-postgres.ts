@@ -106,6 +106,11 @@ export async function startPlainPostgres(options: PlainOptions = {}): Promise<Pl
     await fs.rm(root, { recursive: true, force: true });
     throw err;
   }
+  async function destroy(): Promise<void> {
+    await stop('immediate');
+    await fs.rm(root, { recursive: true, force: true });
+  }
+
   return {
     install,
     dataDir,
@@ -133,13 +138,8 @@ export async function startPlainPostgres(options: PlainOptions = {}): Promise<Pl
       await giveTo(install, signal);
       await start();
     },
-    async destroy() {
-      await stop('immediate');
-      await fs.rm(root, { recursive: true, force: true });
-    },
-    [Symbol.asyncDispose]() {
-      return this.destroy();
-    },
+    destroy,
+    [Symbol.asyncDispose]: destroy,
   };
 }
 

@@ -3,19 +3,19 @@ import assert from 'node:assert/strict';
 import { execFile } from 'node:child_process';
 import path from 'node:path';
 import { promisify } from 'node:util';
-import { DEFAULT_MAJOR, MAJORS } from '../../src/engine/majors.js';
+import { MAJORS } from '../../src/engine/majors.js';
 import type { TestCluster } from './cluster.js';
-import { TEST_MAJOR, testPostgres } from './major.js';
+import { NEWER_MAJOR, testPostgres } from './major.js';
 import { runStep, type SqlStep } from './sql-schema.js';
 
 export const OLD = MAJORS[0]!.postgresMajor;
-export const NEW = Math.max(DEFAULT_MAJOR.postgresMajor, TEST_MAJOR.postgresMajor);
+export const NEW = NEWER_MAJOR.postgresMajor;
 export const UPGRADE = ['upgrade', '--to', String(NEW)];
 
 type Server = Pick<TestCluster, 'socketDir' | 'port'>;
 
 async function client(program: string, { socketDir, port }: Server, ...args: string[]): Promise<string> {
-  const { bindir } = await testPostgres({ postgresMajor: NEW });
+  const { bindir } = await testPostgres(NEWER_MAJOR);
   const address = ['-h', socketDir, '-p', String(port), '-U', 'postgres'];
   const { stdout } = await promisify(execFile)(path.join(bindir, program), [...address, ...args], {
     maxBuffer: 2 ** 28,

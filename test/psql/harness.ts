@@ -7,19 +7,18 @@ import fs from 'node:fs';
 import path from 'node:path';
 import { PassThrough, Writable } from 'node:stream';
 import { promisify } from 'node:util';
-import { findPostgres } from '../../src/postgres/install.js';
 import { onPath } from '../../src/postgres/machine.js';
-import { DEFAULT_MAJOR } from '../../src/engine/majors.js';
+import { NEWER_MAJOR, testPostgres } from '../helpers/major.js';
 import { runPsql } from '../../src/psql/main.js';
 import { decodeText } from '../../src/pgwire/text/text.js';
 
 /** The original: the psql that comes with the server, or else the one on PATH. */
 async function findPsql(): Promise<string> {
-  const beside = path.join((await findPostgres()).bindir, 'psql');
+  const beside = path.join((await testPostgres(NEWER_MAJOR)).bindir, 'psql');
   const program = fs.existsSync(beside) ? beside : onPath('psql');
   const version = program === null ? '' : (await promisify(execFile)(program, ['--version'])).stdout;
-  if (version.includes(` ${DEFAULT_MAJOR.postgresMajor}.`)) return program!;
-  throw new Error(`psql ${DEFAULT_MAJOR.postgresMajor} is not installed: this test compares with it`);
+  if (version.includes(` ${NEWER_MAJOR.postgresMajor}.`)) return program!;
+  throw new Error(`psql ${NEWER_MAJOR.postgresMajor} is not installed: this test compares with it`);
 }
 
 let original: Promise<string> | undefined;

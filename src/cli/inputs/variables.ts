@@ -273,6 +273,7 @@ const VARIABLES: readonly Variables[] = [
       'AURORA_LAB_DISK_SECRET',
       'AURORA_LAB_DISK_DATA',
       'AURORA_LAB_DISK_MAPS',
+      'AURORA_LAB_DISK_CACHE',
     ],
     kind: 'internal',
     about: 'Set by the laboratory for a PostgreSQL whose disk is elsewhere.',

@@ -118,7 +118,9 @@ export function zstdDecompress(source: Uint8Array, target: Uint8Array): string |
   try {
     const page = zstdDecompressSync(source, { maxOutputLength: target.length });
     target.set(page);
-    return page.length === target.length ? null : `output has ${page.length} bytes, expected ${target.length}`;
+    return page.length === target.length
+      ? null
+      : `output has ${page.length} bytes, expected ${target.length}`;
   } catch (err) {
     return errorMessage(err);
   }

@@ -7,7 +7,14 @@
 import assert from 'node:assert/strict';
 import { assertDamageIsRefused } from './support/damage.js';
 import { coverageTable } from './support/replay.js';
-import { assertCoverage, assertExact, runAndReplay, runFile, type Outcome } from './support/run.js';
+import {
+  assertCoverage,
+  assertExact,
+  isWritten,
+  runAndReplay,
+  runFile,
+  type Outcome,
+} from './support/run.js';
 import { BTREE_INTERRUPTIONS, runInterrupted } from './support/interrupted.js';
 import { CRASH_SETTINGS } from './support/steps.js';
 
@@ -178,7 +185,7 @@ describe('redo, against the pages that PostgreSQL made', function () {
       assertCoverage(outcome.report, HEAP_TYPES, LOGICAL_TRAITS);
       for (const type of ['Heap/TRUNCATE', 'Heap2/NEW_CID', 'Heap2/REWRITE'])
         assert.ok(types.has(type), `${type} not seen`);
-      for (const type of ['Heap/UPDATE', 'Heap/LOCK', 'Heap2/VISIBLE'])
+      for (const type of ['Heap/UPDATE', 'Heap/LOCK', 'Heap2/VISIBLE'].filter(isWritten))
         assert.ok(types.get(type)!.results.restored > 0, `${type} never with an image to apply`);
       const hints = types.get('XLOG/FPI_FOR_HINT')!.results;
       assert.ok(hints.restored > 0 && hints.skipped > 0, `hint records: ${JSON.stringify(hints)}`);

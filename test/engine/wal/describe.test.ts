@@ -33,19 +33,19 @@ function made(content: Partial<RecordToWrite>): WalRecord {
 const REL = { spcOid: 1663, dbOid: 5, relNumber: 16384 };
 
 describe('WAL descriptions', () => {
-  it('know the 22 resource managers and 118 record types of PostgreSQL 18', () => {
+  it('know the 22 resource managers and 120 record types of all versions', () => {
     assert.equal(RMGR_RECORD_TYPES.length, 22);
     const counts = RMGR_RECORD_TYPES.map((r) => r.types.filter((t) => !t.endsWith('+INIT')).length);
-    assert.deepEqual(counts, [14, 7, 2, 2, 3, 2, 4, 1, 3, 8, 8, 15, 13, 9, 6, 1, 8, 6, 2, 2, 1, 1]);
+    assert.deepEqual(counts, [16, 7, 2, 2, 3, 2, 4, 1, 3, 8, 8, 15, 13, 9, 6, 1, 8, 6, 2, 2, 1, 1]);
     assert.equal(
       counts.reduce((a, b) => a + b),
-      118,
+      120,
     );
     for (const { rmid, name } of RMGR_RECORD_TYPES) assert.equal(rmgrByName(name.toLowerCase()), rmid);
     assert.equal(rmgrByName('custom130'), 130);
     assert.equal(rmgrByName('nothing'), -1);
     assert.equal(rmgrName(130), 'custom130');
-    assert.equal(recordTypeName(0, 0xc0), 'UNKNOWN (c0)');
+    assert.equal(recordTypeName(3, 0xc0), 'UNKNOWN (c0)');
     assert.equal(recordTypeName(1, 0x80), 'COMMIT');
   });
 

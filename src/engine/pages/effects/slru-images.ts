@@ -9,14 +9,15 @@ import { RecordReader } from '../../control/record-reader.js';
 import { BLCKSZ } from '../../page/constants.js';
 import { slruMaxPage, type SlruName } from '../../page/slru.js';
 import { Rmgr, type WalRecord } from '../../wal/types.js';
-import { slruNames, slruNumber } from '../rows/keys.js';
 import { imageDelta } from './slru.js';
 import type { Effect, EffectContext } from './types.js';
 
 const TAG = Buffer.from('aurora.slru-images\0');
+/** A record names its SLRU by the position in this list. */
+const SLRUS: readonly SlruName[] = ['xact', 'multixact_offsets', 'multixact_members', 'commit_ts'];
 
 export function slruImagesRecord(slru: SlruName, firstPage: number, pages: Buffer): NewRecord {
-  const place = Buffer.alloc(5, slruNumber(slru));
+  const place = Buffer.alloc(5, SLRUS.indexOf(slru));
   place.writeUInt32LE(firstPage, 1);
   return { rmid: Rmgr.XLOG, info: XLOG_NOOP, xid: 0, mainData: Buffer.concat([TAG, place, pages]) };
 }
@@ -33,7 +34,7 @@ export function isSlruImages(rec: WalRecord): boolean {
 export function slruImageEffects(rec: WalRecord, { control }: EffectContext): Effect[] {
   const r = new RecordReader(rec, 'SLRU images');
   r.skip(TAG.length);
-  const slru = slruNames[r.u8()];
+  const slru = SLRUS[r.u8()];
   if (!slru) throw r.bad('unknown SLRU');
   const firstPage = r.u32();
   if (r.remaining === 0)

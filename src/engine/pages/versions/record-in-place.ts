@@ -23,7 +23,7 @@ import {
 } from '../../wal/format.js';
 import { Memory } from '../../wal/memory.js';
 import { ForkNumber, type BlockRef, type WalRecord } from '../../wal/types.js';
-import { storedMajorAt } from '../writing/stored-record.js';
+import { storedMajorAt } from '../rows/record-major.js';
 
 /** Enough for any record of a heap or a B-tree. */
 const BLOCKS_MAX = 5;

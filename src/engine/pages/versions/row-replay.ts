@@ -7,7 +7,7 @@ import { applySlruDelta } from '../effects/slru.js';
 import { Kind, versionKind, versionLsn } from '../rows/keys.js';
 import { applyMapChange, decodeImage, eachInRun, eachPart, EMPTY_VALUE } from '../rows/values.js';
 import type { Counters, PageKey } from '../types.js';
-import { decodeStored } from '../writing/stored-record.js';
+import { decodeStored } from '../rows/record-major.js';
 import { RecordInPlace } from './record-in-place.js';
 
 const inPlace = new RecordInPlace();

@@ -2,16 +2,13 @@
  * Prepares a WAL record for being stored as a version of a page. It stays a valid record, but loses what redo
  * of that page never reads: each stored byte is written, merged and compressed several times.
  */
-import type { Lsn } from '../../lsn.js';
 import { UNRECORDED_MAJOR } from '../../majors.js';
-import { decodeRecord } from '../../wal/decode.js';
 import { BKPBLOCK_HAS_DATA, BKPBLOCK_SAME_REL, RECORD_HEADER } from '../../wal/format.js';
 import { Rmgr, type WalRecord } from '../../wal/types.js';
+import { MAJOR_AT } from '../rows/record-major.js';
 import type { BatchBytes } from '../versions/pending-versions.js';
 
 export const PREV_AT = 8;
-/** A byte of padding, which holds the major version, since equal records of two versions may change a page differently. */
-const MAJOR_AT = 18;
 const CRC_AT = 20;
 /** Id, flags, length of the data and block number; then the same with a relation. */
 const SHORT_BLOCK_HEADER = 8;
@@ -34,16 +31,6 @@ export function markMajor(
   postgresMajor = UNRECORDED_MAJOR,
 ): void {
   words.setUint8(record + MAJOR_AT, postgresMajor > UNRECORDED_MAJOR ? postgresMajor : 0);
-}
-
-/** The version of the stored record at `at`; undefined for 17 and 18. */
-export function storedMajorAt(bytes: Buffer, at: number): number | undefined {
-  return bytes[at + MAJOR_AT] || undefined;
-}
-
-/** A version does not store where its record began. Throws as decodeRecord(). */
-export function decodeStored(record: Buffer, endLsn: Lsn): WalRecord {
-  return decodeRecord(record, endLsn, endLsn, { crc: false, postgresMajor: storedMajorAt(record, 0) });
 }
 
 /** The length of the record at this position in the batch. */

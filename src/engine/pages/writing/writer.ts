@@ -16,7 +16,8 @@ import { Kind } from '../rows/keys.js';
 import type { StoreParts } from '../parts.js';
 import type { RocksBatch } from '../rows/rocks.js';
 import { SlruWriter } from './slru-writer.js';
-import { decodeStored, hasSeparateData, recordLength, withDataOf } from './stored-record.js';
+import { decodeStored } from '../rows/record-major.js';
+import { hasSeparateData, recordLength, withDataOf } from './stored-record.js';
 import { VersionPuts } from '../versions/version-puts.js';
 import {
   appendVmClear,

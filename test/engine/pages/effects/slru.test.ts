@@ -162,12 +162,12 @@ describe('multixact effects', () => {
     const perSegment = 1636 * 32;
     assert.deepEqual(truncate(4096, 10, 3 * perSegment + 7), [
       { kind: 'slruDrop', slru, firstPage: 0, endPage: 96 },
-      { kind: 'slruTruncate', slru: 'multixact_offsets', cutoffPage: 1 },
+      { kind: 'slruTruncate', slru: 'multixact_offsets', cutoffPage: 1, postgresMajor: undefined },
     ]);
     assert.deepEqual(truncate(1, TWO_32 - 1, 2 * perSegment), [
       { kind: 'slruDrop', slru, firstPage: 2625280, endPage: 2625286 },
       { kind: 'slruDrop', slru, firstPage: 0, endPage: 64 },
-      { kind: 'slruTruncate', slru: 'multixact_offsets', cutoffPage: 2097151 },
+      { kind: 'slruTruncate', slru: 'multixact_offsets', cutoffPage: 2097151, postgresMajor: undefined },
     ]);
   });
 });

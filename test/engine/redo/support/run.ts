@@ -1,5 +1,6 @@
 /** A differential test of redo from beginning to end; see replay.ts. */
 import assert from 'node:assert/strict';
+import { TEST_MAJOR } from '../../../helpers/major.js';
 import type { RedoContext } from '../../../../src/engine/redo/index.js';
 import { startPlainPostgres, type PlainPostgres } from '../../../helpers/plain-postgres.js';
 import { compareWithFiles, permanentRelations, type FileComparison } from './files.js';
@@ -49,6 +50,9 @@ export async function runFile(server: PlainPostgres, ...names: string[]): Promis
   await client.end();
 }
 
+/** Whether the version under test has this record type, or the type of this trait. */
+export const isWritten = (name: string): boolean => !TEST_MAJOR.unknownRecords.includes(name.split(' ')[0]!);
+
 /** Every type must have been replayed from its delta and compared; `traits` are paths within a type. */
 export function assertCoverage(
   report: ReplayReport,
@@ -58,7 +62,7 @@ export function assertCoverage(
   const missing = [
     ...types.filter((type) => !((report.types.get(type)?.compared ?? 0) > 0)),
     ...traits.filter((trait) => !report.traits.has(trait)),
-  ];
+  ].filter((name) => isWritten(name));
   assert.deepEqual(missing, [], `not covered by the workload; seen:\n${coverageTable(report)}`);
 }
 

@@ -1,4 +1,6 @@
 /** Variants of the records outside index access methods: see traitsOf(). */
+import { parseMultiXactCreate } from '../../../../src/engine/control/multixact-record.js';
+import { pruneFlags } from '../../../../src/engine/redo/heap-records.js';
 import { ForkNumber, type WalRecord } from '../../../../src/engine/wal/types.js';
 
 /** xinfo of COMMIT, ABORT and their PREPARED kin (xact.h). */
@@ -45,7 +47,7 @@ export function systemTraits(rec: WalRecord, type: string): string[] {
     case 'Transaction/PREPARE':
       return PREPARED.filter(([at]) => data.readUInt32LE(at) !== 0).map(([, what]) => `${type} ${what}`);
     case 'MultiXact/CREATE_ID':
-      return multixactTraits(data, type);
+      return multixactTraits(rec, type);
     case 'Storage/CREATE':
       return [`${type} of fork ${FORK_NAMES.get(data.readUInt32LE(12))}`];
     case 'Storage/TRUNCATE':
@@ -79,15 +81,14 @@ export function systemTraits(rec: WalRecord, type: string): string[] {
 
 const MEMBERS_PER_PAGE = 1636;
 
-function multixactTraits(data: Buffer, type: string): string[] {
+function multixactTraits(rec: WalRecord, type: string): string[] {
   const traits: string[] = [];
-  const first = data.readUInt32LE(4);
-  const count = data.readUInt32LE(8);
+  const { offset: first, statuses } = parseMultiXactCreate(rec, rec);
+  const count = statuses.length;
   if (count > 2) traits.push(`${type} of more than two members`);
   if (Math.floor(first / MEMBERS_PER_PAGE) !== Math.floor((first + count - 1) / MEMBERS_PER_PAGE))
     traits.push(`${type} with members on two pages`);
-  for (let i = 0; i < count; i++)
-    if (data.readUInt32LE(16 + i * 8) >= 4) traits.push(`${type} with an update`);
+  for (const status of statuses) if (status >= 4) traits.push(`${type} with an update`);
   return traits;
 }
 
@@ -108,7 +109,7 @@ function oldRowTraits(type: string, flags: number): string[] {
 /** xlhp_freeze_plan is 12 bytes, the first of them at 4: xmax u32, t_infomask2 u16, t_infomask u16. */
 function freezeTraits(rec: WalRecord, type: string): string[] {
   const plans = rec.blocks[0]!.data;
-  if ((rec.mainData[1]! & 0x10) === 0 || plans.length === 0) return []; // an image stands for the plans
+  if ((pruneFlags(rec) & 0x10) === 0 || plans.length === 0) return []; // an image stands for the plans
   const traits = new Set<string>();
   for (let i = 0; i < plans.readUInt16LE(0); i++) {
     const infomask = plans.readUInt16LE(4 + i * 12 + 6);
