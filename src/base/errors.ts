@@ -102,6 +102,9 @@ export function failureMessage(err: unknown): string {
 
 /** Message of anything thrown, for logs and user output. */
 export function errorMessage(err: unknown): string {
+  // A block has failed, and then the release of its resource too.
+  if (err instanceof SuppressedError)
+    return `${errorMessage(err.suppressed)}; then: ${errorMessage(err.error)}`;
   return withDirectoryNames(err instanceof Error ? err.message : String(err));
 }
 

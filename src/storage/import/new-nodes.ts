@@ -45,8 +45,12 @@ export function buildNodes<T>(
     const node = nodes[opened.length];
     if (!node) return fill(opened);
     return buildDirectory(node.dir, async (dir) => {
-      await using store = await PageStore.open(path.join(dir, PAGES_DIRECTORY), pages);
-      return await openNext([...opened, { nodeId: node.nodeId, dir, store }]);
+      const store = await PageStore.open(path.join(dir, PAGES_DIRECTORY), pages);
+      try {
+        return await openNext([...opened, { nodeId: node.nodeId, dir, store }]);
+      } finally {
+        await store.close();
+      }
     });
   };
   return openNext([]);

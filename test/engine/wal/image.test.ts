@@ -3,6 +3,7 @@
  * make, and damage, which must give a code and nothing else.
  */
 import assert from 'node:assert/strict';
+import { zstdCompressSync } from 'node:zlib';
 import { createRequire } from 'node:module';
 import * as fc from 'fast-check';
 import { isDbError } from '../../../src/base/errors.js';
@@ -97,10 +98,13 @@ describe('page images', () => {
     const whole = { offset: 0, length: 0 };
     const expected = Buffer.concat([Buffer.from('hello'), Buffer.alloc(8187, 7)]);
     assert.ok(restoreImage(blockOf(frame, BKPIMAGE_ZSTD, whole), AT).equals(expected));
-    const short = Buffer.concat([header, block(1, 1, 8186), Buffer.from([7])]);
-    assert.throws(() => restoreImage(blockOf(short, BKPIMAGE_ZSTD, whole), AT), /output has 8186 bytes/);
-    const long = Buffer.concat([header, block(1, 1, 8193), Buffer.from([7])]);
-    assert.throws(() => restoreImage(blockOf(long, BKPIMAGE_ZSTD, whole), AT), /beyond the page/);
+    const restoring = (bytes: Buffer) => () => restoreImage(blockOf(bytes, BKPIMAGE_ZSTD, whole), AT);
+    for (const size of [8186, 8193])
+      assert.throws(restoring(Buffer.concat([header, block(1, 1, size), Buffer.from([7])])), {
+        code: 'WAL_BAD_IMAGE',
+      });
+    assert.throws(restoring(zstdCompressSync(Buffer.alloc(8186))), /output has 8186 bytes/);
+    assert.throws(restoring(zstdCompressSync(Buffer.alloc(8193))), /larger than 8192 bytes/);
   });
 
   it('decode whatever another lz4 implementation encodes', async () => {

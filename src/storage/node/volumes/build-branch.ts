@@ -86,9 +86,13 @@ export function walApart(dir: string, nodeDir: string): string | null {
 }
 
 async function sharePages(dir: string, parent: PageStore, point: Point): Promise<HeldGroups | null> {
-  await using store = await PageStore.open(dir, SMALL_STORE, parent);
-  await takeSteps(shareFrom(store, parent, point.name, point.lsn));
-  return store.holdings.summary;
+  const store = await PageStore.open(dir, SMALL_STORE, parent);
+  try {
+    await takeSteps(shareFrom(store, parent, point.name, point.lsn));
+    return store.holdings.summary;
+  } finally {
+    await store.close();
+  }
 }
 
 async function copyLog(
@@ -107,13 +111,17 @@ async function copyLog(
         hint: 'If "aurora status" reports lost WAL, do what it advises. Otherwise choose a later moment.',
       },
     );
-  await using log = await LogStore.create(dir, owner, begin, [{ epoch: 0, startLsn: begin }]);
-  for (let at = begin; at < end;) {
-    // The pieces are normally the parent's cached buffers: copying them would cost more than all the rest.
-    for (const bytes of await from.readPieces(at, lsn(Math.min(end, at + READ_BYTES)))) {
-      log.append(at, bytes);
-      at = lsn(at + bytes.length);
+  const log = await LogStore.create(dir, owner, begin, [{ epoch: 0, startLsn: begin }]);
+  try {
+    for (let at = begin; at < end;) {
+      // The pieces are normally the parent's cached buffers: copying them would cost more than all the rest.
+      for (const bytes of await from.readPieces(at, lsn(Math.min(end, at + READ_BYTES)))) {
+        log.append(at, bytes);
+        at = lsn(at + bytes.length);
+      }
     }
+    return await log.handOver();
+  } finally {
+    await log.close();
   }
-  return await log.handOver();
 }
