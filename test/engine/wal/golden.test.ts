@@ -21,6 +21,7 @@ import { WalStats } from '../../../src/engine/wal/stats.js';
 import { WalStreamDecoder } from '../../../src/engine/wal/stream.js';
 import type { WalRecord } from '../../../src/engine/wal/types.js';
 import { encodeLogicalMessage } from '../../../src/engine/wal/writer.js';
+import { TEST_MAJOR } from '../../helpers/major.js';
 import { startPlainPostgres, type PlainPostgres } from '../../helpers/plain-postgres.js';
 import { buildLog } from './log-builder.js';
 import { RARE_RECORDS } from './rare-records.js';
@@ -213,9 +214,11 @@ describe('WAL of a real PostgreSQL', function () {
     const met = new Set(
       [...records, ...RARE_RECORDS].map((r) => `${r.rmid}/${recordTypeName(r.rmid, r.info)}`),
     );
-    const unmet = RMGR_RECORD_TYPES.flatMap((r) => r.types.map((t) => `${r.rmid}/${t}`)).filter(
-      (t) => !met.has(t),
-    );
+    const unmet = RMGR_RECORD_TYPES.flatMap((r) =>
+      r.types
+        .filter((t) => !TEST_MAJOR.unknownRecords.includes(`${r.name}/${t}`))
+        .map((t) => `${r.rmid}/${t}`),
+    ).filter((t) => !met.has(t));
     assert.deepEqual(unmet, [], 'record types whose text was not compared with the original');
   });
 });
