@@ -22,6 +22,7 @@ const QUICK: Plan = { quick: true, rounds: 3, seconds: 2 };
 const LONG: Plan = { quick: false, rounds: 5, seconds: 10 };
 
 export default class LabRun extends AuroraCommand {
+  static override usage = 'lab run NAME [OPTION]...';
   static override summary = 'Run an experiment: what is a principle of cloud-native databases worth here?';
   static override description = `Sets up its own servers in the temporary directory (TMPDIR), measures them in turns, and removes them, even when interrupted. No other cluster is touched. With --hosts, the servers and the clients run on other machines.
 

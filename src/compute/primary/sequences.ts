@@ -57,7 +57,7 @@ export async function* exactSequences(
   }
 }
 
-/** Null: it is damaged, or is new and the disk had no room for its map. */
+/** Null: it is damaged, or is new and the disk was too full for its map. */
 async function readFirstPage(file: string, mapFile: string): Promise<Buffer | null> {
   await using data = await fs.open(file);
   await using map = await unlessAbsent(fs.open(mapFile), null);
