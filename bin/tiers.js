@@ -153,6 +153,7 @@ export const JOBS = {
   redo: program('verify/redo'),
   'redo-17': program('verify/redo', { env: { PG_MAJOR: '17' } }),
   'redo-19': program('verify/redo', { env: { PG_MAJOR: '19' } }),
+  'record-19': program('engine/pages/stored-wal/record', { env: { PG_MAJOR: '19' } }),
   'wal-coverage': program('verify/coverage'),
   chaos: program('chaos/run'),
   'chaos-spread': program('chaos/run', { args: ['--spread'] }),
@@ -225,7 +226,7 @@ export const NIGHTLY = {
 export const BEFORE_RELEASE = Object.fromEntries(
   `install package audit logical-versions logical-sources logical-applications neon
    tools pgbouncer image-packages fabric arm64 systemd containers kubernetes alerts
-   unchanged every-write chaos chaos-spread hosts postgres-19 redo-19`
+   unchanged every-write chaos chaos-spread hosts postgres-19 redo-19 record-19`
     .split(/\s+/)
     .map((name) => [name, [{ jobs: [name] }]]),
 );
