@@ -104,7 +104,7 @@ export const RARE_RECORDS: readonly Content[] = [
   onBlock(record(0, 0xa0), Buffer.alloc(0)),
   record(0, 0xd0, u64(0x99, TIME + 555_000)),
   record(0, 0xe0, u32(9)),
-  record(0, 0xc0, u32(1)),
+  record(3, 0xc0, u32(1)),
   completion(0x00, true),
   completion(0x30, true),
   completion(0x20, false),
