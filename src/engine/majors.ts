@@ -74,6 +74,8 @@ export interface Major {
   readonly originsSetting: string;
   /** The settings that we use elsewhere, and that this version does not know. */
   readonly unknownSettings: readonly string[];
+  /** Matches each NAME=VALUE that an earlier version takes for a role or a database, and this one does not. */
+  readonly refusedForSessions?: RegExp;
 }
 
 /** The oldest first. */
@@ -164,6 +166,7 @@ export const MAJORS: readonly Major[] = [
     withoutChecksums: ['--no-data-checksums'],
     originsSetting: 'max_active_replication_origins',
     unknownSettings: ['io_workers'],
+    refusedForSessions: /^(escape_string_warning=|standard_conforming_strings=(of|[fn0]))/i,
   },
 ];
 

@@ -12,6 +12,7 @@ import { decodeText } from '../../src/pgwire/text/text.js';
 const SURVEY: Survey = {
   installUser: 'postgres',
   prepared: [],
+  sessionSettings: [],
   subscriptions: [],
   preloaded: ['auto_explain', 'pg_cron'],
   leftOut: { settings: [], origins: [], originsMax: 10, tablespaces: [] },

@@ -6,6 +6,7 @@ import path from 'node:path';
 import { freePort } from '../../src/cluster/ports.js';
 import { parseLsn } from '../../src/engine/lsn.js';
 import { credentials, defaultMajor, type PgInstall } from '../../src/postgres/install.js';
+import { aurora } from '../commands/cli.js';
 import { eventually, PATIENCE_MS, TestCluster } from '../helpers/cluster.js';
 import { useColdStarts } from '../helpers/cold-starts.js';
 import { Computes } from '../helpers/computes.js';
@@ -232,6 +233,15 @@ describe('e2e: with PostgreSQL 19 installed', function () {
       });
       after(() => cluster?.destroy());
       printOnFailure(() => cluster?.logs());
+
+      it('names the settings of roles and databases that 19 refuses', async () => {
+        await cluster.sql(`alter role reader set standard_conforming_strings = off;
+          alter database postgres set escape_string_warning = off; alter role all set standard_conforming_strings = on`);
+        const { stderr } = await aurora(['upgrade', '--to', '19', '--check', '-D', cluster.layout.root]);
+        const statements = stderr.match(/ALTER ROLE .* RESET \w+/g) ?? [];
+        assert.equal(statements.length, 2, stderr);
+        for (const statement of statements) await cluster.sql(statement);
+      });
 
       it('gives the rows of pg_upgrade, also after a cold start, in a branch and from a backup', async () => {
         await rig.underLoad(async () => void (await rig.aurora('upgrade', '--to', '19', '--check')));

@@ -125,6 +125,7 @@ describe('a restart keeps', function () {
       await stop('r1');
       await write(id + 1);
       await computes.start('r1');
+      assert.equal((await computes.report('r1')).cache!.start, 'warm');
     }
     await computes.kill('r1');
     await write(6);

@@ -1,5 +1,6 @@
 /** The reasons for which a database cannot be upgraded, each with what to do about it. Pure. */
 import { isUtf8 } from 'node:buffer';
+import type { Major } from '../../engine/majors.js';
 import type { Inventory } from '../../postgres/inventory.js';
 import { refuseFor } from '../../postgres/needs.js';
 import { firstWithVersions } from '../../postgres/type-versions.js';
@@ -42,6 +43,13 @@ export function nameObstacles({ databases }: Survey): string[] {
       ({ name, oid }) =>
         `pg_upgrade cannot keep the name of database "${name}" (OID ${oid}) in its encoding: rename it to ASCII for the upgrade`,
     );
+}
+
+/** pg_upgrade would fail on these without naming the role. */
+export function sessionObstacles({ sessionSettings }: Survey, to: Major): string[] {
+  return sessionSettings
+    .filter(({ setting }) => to.refusedForSessions?.test(setting))
+    .map(({ setting, alter }) => `the setting ${setting} is refused: run ${alter} RESET ${setting.split('=')[0]}`);
 }
 
 /** `where` names the host. */

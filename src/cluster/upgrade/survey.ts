@@ -16,6 +16,8 @@ export interface Survey {
   readonly installUser: string;
   readonly prepared: readonly string[];
   readonly subscriptions: readonly string[];
+  /** Each NAME=VALUE of a role or a database, with the beginning of the statement that changes it. */
+  readonly sessionSettings: readonly { readonly setting: string; readonly alter: string }[];
   /** The modules that settings load. */
   readonly preloaded: readonly string[];
   /** Those that accept connections. */
@@ -40,6 +42,9 @@ export interface DatabaseSurvey extends Omit<SurveyedDatabase, 'locales'> {
 
 const PRELOADED = `select btrim(library, ' "') from pg_settings, string_to_table(reset_val, ',') library
   where name in ('shared_preload_libraries', 'session_preload_libraries')`;
+const SESSION_SETTINGS = `select unnest(setconfig) as setting,
+    concat('ALTER ROLE ', coalesce(nullif(setrole, 0)::regrole::text, 'ALL'), ' IN DATABASE ' || quote_ident(datname)) as alter
+  from pg_db_role_setting left join pg_database d on d.oid = setdatabase`;
 const LIBRARIES = `select distinct probin from pg_proc p where oid >= 16384 and probin is not null
   and not exists (select from pg_depend where classid = 'pg_proc'::regclass and objid = p.oid and deptype = 'e')`;
 
@@ -69,6 +74,7 @@ export async function surveyOf(server: DefaultServer, from: Major, to: Major): P
     ofServer: async ({ wire, query }) => ({
       prepared: await column(query, 'select gid from pg_prepared_xacts order by 1'),
       subscriptions: await column(query, 'select subname from pg_subscription order by 1'),
+      sessionSettings: await query<Survey['sessionSettings'][number]>(SESSION_SETTINGS),
       preloaded: (await column(query, PRELOADED)).map(libraryName),
       leftOut: await readLeftOut(wire, from),
       cautions: await clusterCautions(wire),

@@ -45,6 +45,7 @@ import {
   icuLocales,
   installObstacles,
   nameObstacles,
+  sessionObstacles,
   stateObstacles,
 } from './obstacles.js';
 import { makeDataDirs, newDir, oldDir, runPgUpgrade, type Version, type Workspace } from './pg-upgrade.js';
@@ -114,6 +115,7 @@ async function upgradeVolume(
     const obstacles = [
       ...(purpose === 'branch' ? [] : stateObstacles(survey, persistent)),
       ...nameObstacles(survey),
+      ...sessionObstacles(survey, to),
       ...(programs?.obstacles ?? []),
       ...(await settingObstacles(space, options)),
     ];

@@ -16,6 +16,7 @@ import {
 } from '../../engine/control/slots.js';
 import { errorMessage, isDbError } from '../../base/errors.js';
 import { INVALID_LSN, lsn } from '../../engine/lsn.js';
+import { replaceFile } from '../../base/replace-file.js';
 import { syncPath } from '../../base/sync-path.js';
 import { parseSegmentFileName } from '../../engine/wal/segments.js';
 import { SLOTS_CONTROL_FILE, type RunDirs } from '../dirs.js';
@@ -57,14 +58,17 @@ export async function lastSlots({ dirs, log }: Pick<RunContext, 'dirs' | 'log'>)
   };
 }
 
-/** A start may take the directory "global" for its cache and then fail, so pg_control gets a second name beside the slots. */
+/**
+ * A start may take the directory "global" for its cache and then fail, so pg_control is copied to the slots. A link would
+ * change its inode's time, by which the cache is known to be untouched.
+ */
 async function standbyControl(dataDir: string): Promise<ControlFile | null> {
   const kept = path.join(dataDir, SLOTS_CONTROL_FILE);
   const earlier = await unlessAbsent(fs.readFile(kept), null);
   if (earlier) return parseControlFile(earlier);
   const control = readControlFile(dataDir);
   if (!control || !OF_STANDBY.includes(control.dbState)) return null;
-  await fs.link(path.join(dataDir, 'global/pg_control'), kept);
+  await replaceFile(kept, await fs.readFile(path.join(dataDir, 'global/pg_control')));
   return control;
 }
 
