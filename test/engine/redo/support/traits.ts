@@ -1,3 +1,4 @@
+import { pruneFlags } from '../../../../src/engine/redo/heap-records.js';
 import { implicitVmClears } from '../../../../src/engine/redo/index.js';
 import { ForkNumber, Rmgr, type WalRecord } from '../../../../src/engine/wal/types.js';
 import { brinTraits } from './traits-brin.js';
@@ -44,11 +45,11 @@ export function traitsOf(rec: WalRecord, type: string): string[] {
     case 'Heap2/PRUNE_ON_ACCESS':
     case 'Heap2/PRUNE_VACUUM_SCAN':
     case 'Heap2/PRUNE_VACUUM_CLEANUP':
-      bit('freeze', data[1]!, 0x10);
-      bit('redirect', data[1]!, 0x20);
-      bit('dead', data[1]!, 0x40);
-      bit('unused', data[1]!, 0x80);
-      if ((data[1]! & 0x84) === 0x80) traits.push(`${type} without cleanup lock`);
+      bit('freeze', pruneFlags(rec), 0x10);
+      bit('redirect', pruneFlags(rec), 0x20);
+      bit('dead', pruneFlags(rec), 0x40);
+      bit('unused', pruneFlags(rec), 0x80);
+      if ((pruneFlags(rec) & 0x84) === 0x80) traits.push(`${type} without cleanup lock`);
       break;
     case 'Btree/SPLIT_L':
     case 'Btree/SPLIT_R':
