@@ -16,8 +16,10 @@ describe('a spare process', () => {
   });
   afterEach(() => rmSync(root, { recursive: true, force: true }));
 
-  const spares = (): number[] =>
-    childrenOf(process.pid).filter((pid) => readFileSync(`/proc/${pid}/cmdline`, 'utf8').includes(root));
+  // The command line of a process is empty while its shell starts the program, so it cannot tell a spare.
+  let others: number[];
+  beforeEach(() => void (others = childrenOf(process.pid)));
+  const spares = (): number[] => childrenOf(process.pid).filter((pid) => !others.includes(pid));
 
   for (const kind of ['compute', 'storage'] as const) {
     const name = `${kind}-a`;

@@ -36,7 +36,8 @@ describe('DelayLine', () => {
       );
     }
     late.sort((a, b) => a - b);
-    assert.ok(Math.abs(late[31]! - line.lateUs) < 50, `${late[31]} and ${line.lateUs} us`);
+    // The line reads the clock after `begun` and before the callback, however busy the machine is.
+    assert.ok(line.lateUs > 0 && line.lateUs <= late[31]!, `${late[31]} and ${line.lateUs} us`);
   });
 
   it('works again after an idle period, and for no delay at all', async () => {

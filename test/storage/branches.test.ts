@@ -607,13 +607,22 @@ describe('storage: branches', function () {
       assert.ok(names.length > 1);
       for (const name of names.sort().slice(0, -1)) rmSync(path.join(logOf(id), name));
     };
-    const healedBytes = (): number =>
-      volume.node('n2').daemon!.volumes.find('cut')?.catchUp.status.healedBytes ?? 0;
-    assert.deepEqual(await openedAfter(() => keepNewestFileOf('n2')), ['cut']);
+    // The files are asked, because the branch's own counters end when it is closed for being idle.
+    const walBytes = (): number =>
+      readdirSync(logOf('n2'))
+        .filter((name) => name.endsWith('.log'))
+        .reduce((sum, name) => sum + statSync(path.join(logOf('n2'), name)).size, 0);
+    let keptBytes = 0;
+    const loseWal = (): void => {
+      keepNewestFileOf('n2');
+      keptBytes = walBytes();
+    };
+    const healedBytes = (): number => walBytes() - keptBytes;
+    assert.deepEqual(await openedAfter(loseWal), ['cut']);
     await until('it has the WAL again', async () => !(await tools[1]!.status()).lacksLogIn);
     assert.ok(healedBytes() > 0);
     await closed(tools[1]!, 'cut');
-    keepNewestFileOf('n2');
+    loseWal();
     await until('a running node fetches it too', () => healedBytes() > 0);
 
     // The newest file now has all of it, so the branch gets another.

@@ -49,7 +49,10 @@ export function nameObstacles({ databases }: Survey): string[] {
 export function sessionObstacles({ sessionSettings }: Survey, to: Major): string[] {
   return sessionSettings
     .filter(({ setting }) => to.refusedForSessions?.test(setting))
-    .map(({ setting, alter }) => `the setting ${setting} is refused: run ${alter} RESET ${setting.split('=')[0]}`);
+    .map(
+      ({ setting, alter }) =>
+        `the setting ${setting} is refused: run ${alter} RESET ${setting.split('=')[0]}`,
+    );
 }
 
 /** `where` names the host. */
