@@ -5,6 +5,7 @@
  *
  *   --yes                         installs programs of the system without asking
  *   --tier=second                 runs the second tier instead
+ *   --tier=changed                runs the files of both tiers that import a changed file
  *   --tier=NAME, --tier=NAME:2/5  runs another selection of tiers.js, or the second of five pieces of it
  *   --run PROGRAM ARGUMENT...     runs that instead, for jobs.js
  *   other arguments               go to mocha: npm test -- test/e2e/faults.test.ts
@@ -178,6 +179,8 @@ const setUp = new SetUp('npm test', { yes });
 const [, tier = given.length === 0 ? 'first' : null] = /^--tier=(.*)$/.exec(given[0] ?? '') ?? [];
 if (tier !== null && !SELECTION_NAMES.includes(tier.split(':')[0]))
   setUp.fail(`there is no ${given[0]}`, `Name one of these: ${SELECTION_NAMES.join(', ')}.`);
+if (tier === 'changed' && testFiles(tier).length === 0)
+  setUp.fail('no test imports a changed file', 'To compare with another commit than HEAD, name it in BASE.');
 if (tier?.includes(':') && testFiles(tier).length === 0)
   setUp.fail(`${given[0]} has no test file`, 'Name a piece from 1 to their number, as in --tier=all:2/5.');
 if (tier in DURATIONS)

@@ -2,6 +2,7 @@
  * The three tiers of tests, and the benchmarks. docs/DEVELOPING.md describes them, and
  * test/commands/tiers.test.ts fails for a file that none of them runs.
  */
+import { execFileSync } from 'node:child_process';
 import { createHash } from 'node:crypto';
 import { existsSync, readdirSync, readFileSync } from 'node:fs';
 import path from 'node:path';
@@ -147,6 +148,7 @@ export const JOBS = {
   'spread-files': { env: THOROUGH, selection: 'spread' },
   'postgres-17': { env: { PG_MAJOR: '17' }, selection: 'postgres-17' },
   'postgres-19': { env: { PG_MAJOR: '19' }, selection: 'postgres-19' },
+  repeat: { selection: 'first' },
   unchanged: { env: THOROUGH, selection: 'unchanged', needsSysbench: true },
   'every-write': tests('storage/failed-writes.test backup/failed-writes.test'),
   rolling: program('hosts/rolling'),
@@ -204,6 +206,8 @@ export const NIGHTLY = {
   'long-files': [step('long-files', 40)],
   'spread-files': [step('spread-files', 10)],
   'postgres-17': [step('postgres-17', 6)],
+  // A test that fails by chance shows here, on code that CI has passed.
+  repeat: [step('repeat', 5)],
   rolling: [step('rolling', 3)],
   replay: [step('redo|redo-17', 4), step('wal-coverage', 5)],
   simulations: [soak('sim', 3, 0.5), soak('fuzz', 1, 0.5), soak('failed-writes', 2, 2)],
@@ -320,6 +324,18 @@ const isNamedIn = (parts, file) =>
     .flatMap((steps) => steps.flatMap(({ jobs }) => jobs.map((name) => JOBS[name])))
     .some((job) => job.tests?.includes(file));
 
+let changed;
+
+/** Whether the file, or one that it imports, differs from the commit BASE, by default HEAD. */
+function isChanged(file) {
+  const git = (...args) => execFileSync('git', args, { cwd: ROOT, encoding: 'utf8' }).split('\0');
+  changed ??= new Set([
+    ...git('diff', '-z', '--name-only', process.env.BASE ?? 'HEAD', '--'),
+    ...git('ls-files', '-z', '--others', '--exclude-standard'),
+  ]);
+  return reachedFrom(file).some((one) => changed.has(path.relative(ROOT, one)));
+}
+
 const isFirst = (file) => !isLong(file) && (CORE.includes(file) || isUnit(file));
 const isLeft = (file) => !isNamedIn(NIGHTLY, file) && !(isLong(file) && isNamedIn(BEFORE_RELEASE, file));
 const isSpread = (file) => file.startsWith('test/e2e/spread-');
@@ -333,6 +349,7 @@ const SELECTIONS = {
   'postgres-17': (file) => ON_POSTGRES_17.includes(file),
   'postgres-19': (file) => ON_POSTGRES_19.includes(file),
   unchanged: (file) => !isLong(file) && isLeft(file) && !hasThoroughForm(file),
+  changed: (file) => !isLong(file) && isChanged(file),
   all: () => true,
 };
 export const SELECTION_NAMES = Object.keys(SELECTIONS);

@@ -97,7 +97,7 @@ describe('the tiers of tests', () => {
   it('run every job at night or before a release, and every test file with THOROUGH', () => {
     assert.deepEqual([...new Set(steps.map(({ name }) => name))].sort(), tiers.jobs.toSorted());
     const thorough = filesOf(
-      steps.filter(({ name }) => !['postgres-17', 'postgres-19', 'pgbouncer'].includes(name)),
+      steps.filter(({ name }) => !['postgres-17', 'postgres-19', 'pgbouncer', 'repeat'].includes(name)),
     );
     assert.deepEqual(
       tiers.all.filter((file) => !thorough.includes(file)),
@@ -113,7 +113,7 @@ describe('the tiers of tests', () => {
       );
       const minutes = night.reduce((sum, { budget }) => sum + budget, 0);
       assert.ok(minutes <= 240, `the budgets add up to ${minutes} minutes`);
-      const files = filesOf(night.filter(({ name }) => name !== 'postgres-17'));
+      const files = filesOf(night.filter(({ name }) => name !== 'postgres-17' && name !== 'repeat'));
       assert.deepEqual(
         files.filter((file, i) => files.indexOf(file) !== i),
         [],
