@@ -141,7 +141,7 @@ export class Trial {
       declare pin cursor for select k from queue where k >= ${held} order by k; fetch 1 pin`);
     await this.janitor.run('set maintenance_io_concurrency = 0');
     const vacuuming = this.janitor.run(vacuum);
-    await twins.waitsFor('BufferPin', this.janitor);
+    await twins.waitsFor(/^Buffer(Pin|Cleanup)$/, this.janitor);
     await admin.run(
       `insert into queue select ${dead} + g % ${span}, 1 from generate_series(1, ${10 * span}) g`,
     );
@@ -189,7 +189,7 @@ export class Trial {
   private async runSqueezed(session: Session, sql: string): Promise<string[]> {
     await this.admin.ours.query(`select pg_advisory_lock(${GATE})`);
     const answer = session.run(sql);
-    await this.twins.waitsFor('advisory', session);
+    await this.twins.waitsFor(/^advisory$/, session);
     await this.twins.squeeze('item');
     await this.admin.ours.query(`select pg_advisory_unlock(${GATE})`);
     return answer;

@@ -170,7 +170,7 @@ export class Twins {
    * Waits until the compute's side of a session waits for this event, or has its answer. Only the compute
    * counts: its daemon's snapshots can leave a VACUUM with nothing to do, while the other server's waits.
    */
-  async waitsFor(event: string, session: Session): Promise<void> {
+  async waitsFor(event: RegExp, session: Session): Promise<void> {
     let ended = false;
     void Promise.allSettled([session.ourAnswer]).then(() => (ended = true));
     const active = async (): Promise<{ wait_event: string | null }[]> =>
@@ -178,7 +178,7 @@ export class Twins {
         .rows;
     await eventually(
       `a statement ends or waits for ${event}`,
-      async () => ended || (await active()).some((row) => row.wait_event === event),
+      async () => ended || (await active()).some((row) => event.test(row.wait_event ?? '')),
       SLOW_MS,
     ).catch(async (cause: Error) => {
       throw new Error(`${cause.message}: ${JSON.stringify(await active())}`, { cause });

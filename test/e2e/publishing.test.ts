@@ -285,7 +285,7 @@ describe('publishing', function () {
     assert.equal(await one('show max_slot_wal_keep_size'), '-1');
     await cluster.sql('alter system set wal_level = replica');
     await crash();
-    assert.equal(await one('show wal_level'), 'logical');
+    assert.equal(await one(`show ${TEST_MAJOR.decodesOnDemand ? 'effective_' : ''}wal_level`), 'logical');
   });
 
   it('reports a slot that was idle too long as lost', async function () {
@@ -303,7 +303,8 @@ describe('publishing', function () {
     await shown('status shows the loss', ({ lost }) => lost === 'idle_timeout');
     const { stdout } = await aurora(['status', '-D', cluster.layout.root]);
     assert.match(stdout, /kept +logical +postgres +lost/);
-    assert.match(stdout, /slot "kept" is lost: .*pg_drop_replication_slot.*wal_level stays logical/);
+    assert.match(stdout, /slot "kept" is lost: .*pg_drop_replication_slot/);
+    assert.equal(/is lost: .*wal_level stays logical/.test(stdout), !TEST_MAJOR.decodesOnDemand);
     assert.match(await cluster.logs(50), /"code":"SLOT_LOST"/);
     await cluster.sql('alter system reset idle_replication_slot_timeout');
     await drop('kept');

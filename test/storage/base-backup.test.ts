@@ -6,7 +6,7 @@ import assert from 'node:assert/strict';
 import { promises as fs } from 'node:fs';
 import path from 'node:path';
 import { LogStore } from '../../src/engine/log/index.js';
-import { formatLsn } from '../../src/engine/lsn.js';
+import { parseLsn } from '../../src/engine/lsn.js';
 import { PageStore } from '../../src/engine/pages/store.js';
 import { modeOf } from '../../src/engine/quorum/index.js';
 import { openBaseBackup } from '../../src/storage/import/base-backup.js';
@@ -65,7 +65,7 @@ describe('the import of a base backup', function () {
   it("has the pages and prepared transactions that PostgreSQL's recovery has, in a following volume", async () => {
     const dir = temp.path('node');
     const { lsn } = await createNode({ dir, ...OWNER }, await openBaseBackup(backup));
-    assert.equal(formatLsn(lsn), end);
+    assert.equal(lsn, parseLsn(end));
     const oracle = await startPlainPostgres({ settings, copyOf: backup });
     const pages = await PageStore.open(path.join(dir, PAGES_DIRECTORY));
     try {

@@ -3,6 +3,8 @@
  * managers; each checks the length of what it parses and throws REDO_BAD_RECORD, or REDO_UNKNOWN_RECORD, with
  * the record's LSN.
  */
+import { formatLsn } from '../../lsn.js';
+import { lsnTextOf } from '../../majors.js';
 import { parseParameterChange } from '../../control/advance.js';
 import { DO_NOT_REPLICATE_ID } from '../../control/files.js';
 import { parseZeroPage } from '../../control/multixact-record.js';
@@ -83,7 +85,8 @@ function timelineEffects(rec: WalRecord, { control }: EffectContext): readonly E
   const r = new RecordReader(rec, 'CHECKPOINT or END_OF_RECOVERY');
   r.skip(TIMELINE_AT);
   const [id, parent] = [r.u32(), control.checkpoint.thisTimeLineId];
-  return id > parent ? [{ kind: 'timeline', id, parent, end: control.lastRecordEnd }] : NO_EFFECTS;
+  if (id <= parent) return NO_EFFECTS;
+  return [{ kind: 'timeline', id, parent, end: lsnTextOf(control, formatLsn(control.lastRecordEnd)) }];
 }
 
 function vmEffects(rec: WalRecord): readonly Effect[] {

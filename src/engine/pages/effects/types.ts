@@ -5,7 +5,7 @@
  * same WAL computes the same list.
  */
 import type { ControlState } from '../../control/state.js';
-import type { ForeignLsn, Lsn } from '../../lsn.js';
+import type { ForeignLsn } from '../../lsn.js';
 import type { OfMajorVersion } from '../../majors.js';
 import type { RelFileLocator, WalRecord } from '../../wal/types.js';
 import type { SlruName } from '../../page/slru.js';
@@ -88,10 +88,10 @@ export type Effect =
   | { readonly kind: 'originDrop'; readonly id: number }
   | { readonly kind: 'file'; readonly name: string; readonly content: Buffer }
   /**
-   * Timeline `id` forks off `parent` at `end`. A server that the volume follows does not log the history file, so it
+   * Timeline `id` forks off `parent` at the LSN `end`, as its version prints that. A server that the volume follows does not log the history file, so it
    * is created unless the volume has it.
    */
-  | { readonly kind: 'timeline'; readonly id: number; readonly parent: number; readonly end: Lsn }
+  | { readonly kind: 'timeline'; readonly id: number; readonly parent: number; readonly end: string }
   /**
    * A block that a compute wrote to its file without logging it; ignored if the relation is gone, see PageWriter.unloggedBlock().
    */

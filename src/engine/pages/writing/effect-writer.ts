@@ -2,7 +2,7 @@
  * Writes effects (see effects/types.ts) into the batch. The forks of whole databases are handled by
  * long-record.ts.
  */
-import { formatLsn, readForeignLsn, type ForeignLsn, type Lsn } from '../../lsn.js';
+import { readForeignLsn, type ForeignLsn, type Lsn } from '../../lsn.js';
 import { historyFileName } from '../../wal/segments.js';
 import { FactClass, nameId, numberId } from '../rows/facts.js';
 import type { Effect } from '../effects/types.js';
@@ -106,7 +106,7 @@ export class EffectWriter {
       this.histories.get(name) ?? this.parts.facts.get(FactClass.file, nameId(name), NEWEST)?.data;
     if (read(nameOf(id))) return;
     const before = read(nameOf(parent));
-    const line = `${parent}\t${formatLsn(end)}\tno recovery target specified\n`;
+    const line = `${parent}\t${end}\tno recovery target specified\n`;
     this.file(nameOf(id), Buffer.from(before ? `${before.toString()}\n${line}` : line), at);
   }
 
