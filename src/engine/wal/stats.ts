@@ -3,6 +3,7 @@
  * XLogDumpDisplayStats).
  */
 import { formatLsn, INVALID_LSN, type Lsn } from '../lsn.js';
+import { lsnTextOf, type OfMajorVersion } from '../majors.js';
 import { imageBytes, recordTypeName, RMGR_RECORD_TYPES, rmgrName } from './describe.js';
 import type { WalRecord } from './types.js';
 
@@ -29,11 +30,13 @@ export class WalStats {
   /** Start of the first and end of the last record counted. */
   startLsn: Lsn = INVALID_LSN;
   endLsn: Lsn = INVALID_LSN;
+  private version: OfMajorVersion = {};
   private readonly sums = new Map<number, Sums>(); // key: rmid << 8 | opcode
 
   add(rec: WalRecord): void {
     if (this.startLsn === INVALID_LSN) this.startLsn = rec.startLsn;
     this.endLsn = rec.endLsn;
+    this.version = rec;
     // The top bit of a Transaction's opcode only says that an xinfo word follows.
     const opcode = rec.rmid === XACT_RMID ? rec.info & 0x70 : rec.info & 0xf0;
     const key = (rec.rmid << 8) | opcode;
@@ -92,8 +95,9 @@ export class WalStats {
     const titles = ['N', '(%)', 'Record size', '(%)', 'FPI size', '(%)', 'Combined size', '(%)'];
     const header = (name: string, columns: string[]): string =>
       name.padEnd(27) + columns.map((c, i) => ` ${c.padStart(i % 2 === 0 ? 20 : 8)}`).join('');
+    const [from, to] = [this.startLsn, this.endLsn].map((at) => lsnTextOf(this.version, formatLsn(at)));
     const lines = [
-      `WAL statistics between ${formatLsn(this.startLsn)} and ${formatLsn(this.endLsn)}:`,
+      `WAL statistics between ${from} and ${to}:`,
       header('Type', titles),
       header(
         '----',
