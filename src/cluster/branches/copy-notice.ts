@@ -6,7 +6,7 @@ import { catalogsAt } from '../../compute/nodes/catalogs.js';
 import type { ReadRouter } from '../../compute/nodes/read-router.js';
 import type { ControlState } from '../../engine/control/index.js';
 import { inheritedNotice, type Copy } from '../../engine/copies/inherited.js';
-import { errorMessage } from '../../base/errors.js';
+import { errorMessage, isDbError } from '../../base/errors.js';
 import { lsn as lsnOf, type Lsn } from '../../engine/lsn.js';
 import { ASK_TIMEOUT_MS, withNodes, type NodeClients } from '../connections/node-clients.js';
 import { storedUnlogged } from '../../engine/copies/unlogged-file.js';
@@ -14,6 +14,7 @@ import { emptiedNames, emptiedNotice } from '../../engine/copies/unlogged.js';
 import { ForkCursor } from '../../engine/pages/rows/packed-forks.js';
 import type { RelationFork } from '../../engine/pages/types.js';
 import { ForkNumber } from '../../engine/wal/types.js';
+import type { StorageClient } from '../../net/storage-client.js';
 import { currentStatus } from '../../net/current-status.js';
 
 const APPLIED_MS = 60_000;
@@ -27,13 +28,23 @@ export async function readCopy(
   lsn: Lsn,
   { timeoutMs = APPLIED_MS, volumeId = '' } = {},
 ): Promise<Required<Copy> & { state: ControlState }> {
+  let answering: StorageClient | undefined;
   const reader: Pick<ReadRouter, 'read' | 'getPages'> = {
-    read: (_, question) => nodes.askOne(question),
-    // One page at a time, because no node need hold two consecutive ones. These catalogs are small.
+    // Each askOne() reads the manifest, which takes longer than a page. It also reports a failure that lasts.
+    read(_, question) {
+      const ofAny = (): ReturnType<typeof question> => nodes.askOne((node) => question((answering = node)));
+      return answering ? question(answering).catch(ofAny) : ofAny();
+    },
     async getPages(what, run) {
+      try {
+        return await this.read(what, (node) => node.getPages(run));
+      } catch (err) {
+        if (run.count === 1 || !isDbError(err, 'PAGE_NOT_HERE')) throw err;
+      }
+      // In a spread cluster, no node need hold two consecutive pages.
       const pages: Buffer[] = [];
-      for (let blkno = run.blkno; blkno < run.blkno + run.count; blkno++)
-        pages.push(await this.read(what, (node) => node.getPages({ ...run, blkno, count: 1 })));
+      for (let i = 0; i < run.count; i++)
+        pages.push(await this.getPages(what, { ...run, blkno: run.blkno + i, count: 1 }));
       return Buffer.concat(pages);
     },
   };
