@@ -3,7 +3,7 @@ import { DevCommand } from '../../src/cli/dev-command.js';
 import { say } from '../../src/cli/run-dev.js';
 import { findCheckout } from '../../src/dev/git.js';
 import { changesText } from '../../src/dev/summary.js';
-import { listStates, withStates, type DevState } from '../../src/dev/undo.js';
+import { listStates, withStates, type DevState, type Work } from '../../src/dev/undo.js';
 import { tableText, type Column } from '../../src/terminal/table.js';
 import { shortAge } from '../../src/terminal/units.js';
 
@@ -39,9 +39,13 @@ export default class DevHistoryCommand extends DevCommand {
 
   async run(): Promise<DevHistory> {
     const { flags } = await this.parse(DevHistoryCommand);
-    const states = await withStates(findCheckout(), say, (work) => listStates(work, flags.limit), {
-      onlyReads: true,
-    });
+    const list = (work: Work): Promise<DevState[]> => {
+      const { length } = work.states.steps;
+      if (length > flags.limit)
+        say(`note: these are the last ${flags.limit} of ${length} commands; -n lists more`);
+      return listStates(work, flags.limit);
+    };
+    const states = await withStates(findCheckout(), say, list, { onlyReads: true });
     this.log(states.length === 0 ? 'This database has no earlier state yet.' : tableText(COLUMNS, states));
     return { states };
   }
