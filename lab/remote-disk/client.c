@@ -43,6 +43,7 @@ struct tracked {
     struct state *state;
     char *path;
     bool is_cached;
+    bool syncs_writes; /* it was opened with O_DSYNC */
 };
 
 static struct tracked files[FDS];
@@ -167,7 +168,7 @@ static void map_path(char *into, const char *path)
         if (*at == '/') *at = '!';
 }
 
-static void track(int fd, const char *path)
+static void track(int fd, const char *path, int flags)
 {
     struct stat found;
     if (fd >= FDS || fstat(fd, &found) < 0 || !S_ISREG(found.st_mode)) return;
@@ -179,10 +180,13 @@ static void track(int fd, const char *path)
     if (state == MAP_FAILED) die("mmap");
     real.close(map_fd);
     bool is_relation = strncmp(path, "base/", 5) == 0 || strncmp(path, "global/", 7) == 0;
-    files[fd] = (struct tracked){state, strdup(path), !is_relation || getenv("AURORA_LAB_DISK_CACHE")};
+    bool is_cached = !(flags & O_DIRECT) && (!is_relation || getenv("AURORA_LAB_DISK_CACHE"));
+    files[fd] = (struct tracked){state, strdup(path), is_cached, (flags & O_DSYNC) != 0};
 }
 
 static struct tracked *tracked(int fd) { return fd >= 0 && fd < FDS && files[fd].state ? &files[fd] : NULL; }
+
+static int sync_file(int fd);
 
 static void written(int fd, off_t offset, ssize_t length)
 {
@@ -192,6 +196,7 @@ static void written(int fd, off_t offset, ssize_t length)
     if (last >= PAGES) die("a file of more than 1 GiB");
     memset(file->state->is_here + first, 1, last - first + 1);
     memset(file->state->is_changed + first, 1, last - first + 1);
+    if (file->syncs_writes && sync_file(fd) < 0) die("fstat");
 }
 
 /* Fetches the pages that are not cached. The bytes are those of the local file, which stands for the page
@@ -256,10 +261,11 @@ int open(const char *path, int flags, ...)
     mode_t mode = flags & (O_CREAT | __O_TMPFILE) ? va_arg(rest, mode_t) : 0;
     va_end(rest);
     bind_real();
-    int fd = real.open(path, flags, mode);
-    const char *within = fd >= 0 ? followed(path) : NULL;
-    if (!within) return fd;
-    track(fd, within);
+    const char *within = followed(path);
+    /* These flags concern the remote disk. The local file stands for a cache. */
+    int fd = real.open(path, within ? flags & ~(O_SYNC | O_DIRECT) : flags, mode);
+    if (fd < 0 || !within) return fd;
+    track(fd, within, flags);
     if (flags & O_TRUNC && tracked(fd)) cut(within, files[fd].state, 0);
     return fd;
 }

@@ -39,10 +39,14 @@ export async function daemonPlan(
   const settings = await withModules({ ...(policies && { policies }), ...own }, find);
   checkDaemonSettings(kind, settings, nodeIds(cluster));
   // A reader with settings of its own is as far from storage as the primary, unless they say otherwise.
-  const network = Object.entries(cluster.compute?.['switches'] ?? {}).filter(
+  const inherited = Object.entries(cluster.compute?.['switches'] ?? {}).filter(
     ([name]) => kind === 'compute' && NETWORK_SWITCHES.some((one) => one === name),
   );
   const { switches = {} } = settings;
-  if (network.length === 0 || !isObject(switches)) return settings;
-  return { ...settings, switches: { ...Object.fromEntries(network), ...switches } };
+  if (!isObject(switches)) return settings;
+  // The pool and borrowed files would serve reads without the processor of a storage node.
+  if (kind === 'compute' && cluster.processorShare !== undefined)
+    inherited.push(['borrowing', false], ['pagePool', switches['remoteMemory'] === 'always']);
+  if (inherited.length === 0) return settings;
+  return { ...settings, switches: { ...Object.fromEntries(inherited), ...switches } };
 }

@@ -249,13 +249,9 @@ export class PlainPostgres implements Server, Inspected {
     await this.startPrimary(settings, cache === 'cold');
   }
 
-  private async environment(settings: Settings, isCold: boolean): Promise<Settings | undefined> {
+  private async environment(isCold: boolean): Promise<Settings | undefined> {
     const own = await this.options.environment?.(this.primary.dir);
     if (!this.diskAccess) return own;
-    // The library sees neither writes that sync by themselves nor the reads of io_uring.
-    for (const name of ['wal_sync_method', 'io_method'])
-      if (/^(open_|io_uring)/i.test(settings[name] ?? ''))
-        throw badSetting(`${name} = ${settings[name]} would bypass the remote disk`);
     const ofDisk = await diskEnvironment(this.diskAccess, this.primary.dir, isCold, this.options.remoteDisk);
     return { ...own, ...ofDisk, LD_PRELOAD: `${own?.['LD_PRELOAD'] ?? ''} ${ofDisk['LD_PRELOAD']}`.trim() };
   }
@@ -265,12 +261,16 @@ export class PlainPostgres implements Server, Inspected {
     const names = Array.from({ length: this.options.standbys ?? 0 }, (_, i) => `s${i + 1}`);
     const synchronous: Settings =
       names.length > 0 ? { synchronous_standby_names: `ANY 1 (${names.join(', ')})` } : {};
-    const environment = await this.environment(settings, isCold);
+    const environment = await this.environment(isCold);
     this.asked = { ...SHARED_SETTINGS, wal_keep_size: '4GB', ...synchronous, ...settings };
     await this.primary
       .start({ listen_addresses: this.listenAddresses, ...this.asked }, { environment })
       .catch(rethrowStart);
     this.inspector.started();
+    // The library does not see such reads. The server is asked, because ALTER SYSTEM can choose them too.
+    const bypasses = `select from pg_settings where name = 'io_method' and setting = 'io_uring'`;
+    if (this.diskAccess && (await sql(this, bypasses)).length > 0)
+      throw badSetting('io_method = io_uring would bypass the remote disk');
   }
 
   private async addStandby(name: string): Promise<Instance> {

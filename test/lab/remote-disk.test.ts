@@ -48,6 +48,17 @@ describe('a remote disk', function () {
     );
   });
 
+  it('gets the commits of a server that syncs by a flag of its files, or has direct I/O', async () => {
+    const server = await bench.postgres({ remoteDisk: {}, settings: { debug_io_direct: 'data,wal' } });
+    await sql(server, 'alter system set wal_sync_method = open_datasync');
+    await server.restart();
+    const client = await server.client();
+    await client.query('create table t (i int)');
+    const before = (await server.counters()).disk!.syncs;
+    for (let i = 0; i < 20; i++) await client.query('insert into t values (1)');
+    assert.ok((await server.counters()).disk!.syncs >= before + 20);
+  });
+
   it('has what PostgreSQL has synced, and returns it when the cache is cold, at its latency and bandwidth', async () => {
     await assert.rejects(bench.postgres({ remoteDisk: { latency: 1 } as object }), /no option "latency"/);
     const server = await bench.postgres({

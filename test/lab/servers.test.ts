@@ -3,6 +3,7 @@ import assert from 'node:assert/strict';
 import { promises as fs } from 'node:fs';
 import { pathToFileURL } from 'node:url';
 import { assertNoShortcut, countsOf } from '../../lab/experiments/counts.js';
+import { clusterPlan } from '../../lab/servers/cluster-plan.js';
 import { LabBench } from '../../lab/servers/bench.js';
 import { clusterPlan } from '../../lab/servers/cluster-plan.js';
 import { parseMetrics } from '../../lab/servers/metrics.js';
@@ -140,6 +141,15 @@ describe('the servers of an experiment', function () {
     });
     // The compute that knew of it has ended.
     await assert.rejects(bench.inspect(), /compute primary: .*readAhead/);
+  });
+
+  it('keep the pool from computes whose storage nodes have a share of a processor, unless they ask for it', async () => {
+    const switchesOf = async (switches: object): Promise<unknown> =>
+      (await clusterPlan({ processorShare: 0.5, compute: { switches } }, () => assert.fail())).compute[
+        'switches'
+      ];
+    assert.deepEqual(await switchesOf({}), { borrowing: false, pagePool: false });
+    assert.deepEqual(await switchesOf({ pagePool: true }), { borrowing: false, pagePool: true });
   });
 
   it('hold readers to the simulated network unless they ask to borrow, and nodes to their share', async () => {
