@@ -57,8 +57,17 @@ Error.prepareStackTrace = (err, frames) => {
  * While any option of V8 differs from its default, V8 refuses the code that comes with Node.js for its own modules, and
  * compiles them again: an eighth of a start. So the defaults hold while code is loaded and kept. The heap is sized by now.
  */
-const DEFAULTS = ['--max-semi-space-size=0', '--initial-old-space-size=0', '--heap-growing-percent=0'];
-const RUNNING = process.execArgv.filter((option) => option.startsWith('--heap-growing-percent='));
+const DEFAULTS = [
+  '--max-semi-space-size=0',
+  '--initial-old-space-size=0',
+  '--heap-growing-percent=0',
+  '--turbo-fast-api-calls',
+];
+const RUNNING = [
+  ...process.execArgv.filter((option) => option.startsWith('--heap-growing-percent=')),
+  // V8 aborts the process if it discards optimized code during such a call, as it can within Node.js 26.15's Buffer.copy().
+  '--no-turbo-fast-api-calls',
+];
 const setFlags = (flags) => flags.forEach((flag) => setFlagsFromString(flag));
 
 setFlags(DEFAULTS);
