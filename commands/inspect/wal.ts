@@ -75,7 +75,8 @@ Exit status: 0 at the requested end or the end of the committed WAL, 1 if the WA
     }),
     relation: Flags.string({
       char: 'R',
-      description: 'only records that modify blocks in this relation; a running cluster also takes its name',
+      description:
+        'only records that modify blocks in this relation; a running cluster also takes its name, which stands for its present file',
       helpValue: 'SPC/DB/REL',
     }),
     names: Flags.boolean({
@@ -204,6 +205,8 @@ Exit status: 0 at the requested end or the end of the committed WAL, 1 if the WA
     if (isNamed) {
       const { rel } = await resolveRelation(relation!, server(), flags.db, ask);
       relation = `${rel.spcOid}/${rel.dbOid}/${rel.relNumber}`;
+      if (flags.follow)
+        this.printNotice(`following file ${relation}; TRUNCATE or a rewrite gives the relation another`);
     }
     if (flags.names) return { relation, names: await relationNames(server(), flags.db, ask) };
     if (!flags['by-relation']) return { relation };

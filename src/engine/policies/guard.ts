@@ -80,7 +80,7 @@ export class PolicyGuard {
     try {
       const answer = this.report();
       if (answer instanceof Promise) answer.catch(() => undefined); // the promise itself is the error that is reported
-      const entries = isObject(answer) && !(answer instanceof Promise) && Object.entries(answer);
+      const entries = isObject(answer) && !(Symbol.toStringTag in answer) && Object.entries(answer);
       if (entries && entries.length <= FIGURES_MAX && entries.every(([, value]) => Number.isFinite(value)))
         return Object.fromEntries(entries) as Record<string, number>;
       why = `answered ${shown(answer)}; it must answer an object of at most ${FIGURES_MAX} finite numbers`;
