@@ -184,7 +184,14 @@ Exit status: 0 at the requested end or the end of the committed WAL, 1 if the WA
   /** Asks PostgreSQL for what the options need. Only a cluster has one, and other WAL has other relations. */
   private async lookUpNames(
     place: string | undefined,
-    flags: { pgdata?: string; relation?: string; db?: string; names: boolean; 'by-relation': boolean },
+    flags: {
+      pgdata?: string;
+      relation?: string;
+      db?: string;
+      names: boolean;
+      follow: boolean;
+      'by-relation': boolean;
+    },
   ): Promise<{ relation?: string; names?: Names }> {
     let { relation } = flags;
     const root = place ?? flags.pgdata;

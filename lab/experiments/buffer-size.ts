@@ -86,14 +86,14 @@ function point(system: string, kind: 'read' | 'write', percent: number): Point {
           const { tps, transactions } = await bench.load(server, { clients: CLIENTS, kind });
           const misses = (await missesOf(server, bench.signal)) - missesBefore;
           const pages = Math.round((await fetched()) - fetchedBefore);
-          const slack = Math.round(TOLERANCE * misses) + CATALOG_PAGES;
+          const slack = Math.ceil(TOLERANCE * misses);
           // The faster OpenAurora writes, the more misses find a changed page that is still on its disk.
           const local = kind === 'write' && 'metrics' in server ? Math.round(misses / 2) : 0;
           assertCount(
             `pages fetched for ${misses} misses`,
             pages,
             Math.max(0, misses - slack - local),
-            misses + slack,
+            misses + slack + CATALOG_PAGES,
           );
           return {
             [`${kind}s/s`]: tps,
@@ -120,7 +120,7 @@ const experiment: Experiment = {
   question: 'How much of the data must a compute have in memory when storage is remote?',
   paper:
     'X. Pang and J. Wang, Understanding the Performance Implications of the Design Principles in Storage-Disaggregated Databases (SIGMOD 2024). They found that buffers win back most of what reads lose when the disk is at the other end of a network, and less of what writes lose.',
-  method: `pgbench with ${CLIENTS} clients, its one-row query or its TPC-B, on rows chosen at random. shared_buffers has a share of the data's size, and ${CATALOGS_KB} kB more for the catalogs. PostgreSQL runs on a local disk, on a remote disk, and as OpenAurora with one storage node, which gets only the log. Remote storage is ${ROUND_TRIP_US} us away. Nothing is read ahead, and no cache lies between it and shared_buffers, except that OpenAurora's compute holds changed pages in about ${DISK_MB} MB until storage has them. Each round compares PostgreSQL's misses with the pages that the remote disk or the storage node has sent, or that were read from the local files. They must agree within ${100 * TOLERANCE} % and the catalogs' size; for OpenAurora's writes, the changed pages may answer up to half of the misses. All three kinds of storage answer from the kernel's memory. The remote disk gets changed pages only at a checkpoint, which favours it.`,
+  method: `pgbench with ${CLIENTS} clients, its one-row query or its TPC-B, on rows chosen at random. shared_buffers has a share of the data's size, and ${CATALOGS_KB} kB more for the catalogs. PostgreSQL runs on a local disk, on a remote disk, and as OpenAurora with one storage node, which gets only the log. Remote storage is ${ROUND_TRIP_US} us away. Nothing is read ahead, and no cache lies between it and shared_buffers, except that OpenAurora's compute holds changed pages in about ${DISK_MB} MB until storage has them. Each round compares PostgreSQL's misses with the pages that the remote disk or the storage node has sent, or that were read from the local files. They must agree within ${100 * TOLERANCE} %, except that the catalogs may be fetched besides; for OpenAurora's writes, the changed pages may answer up to half of the misses. All three kinds of storage answer from the kernel's memory. The remote disk gets changed pages only at a checkpoint, which favours it.`,
   expect:
     'With all data in the buffers, the three systems read equally fast. With less, each miss costs remote storage a round trip, so its reads depend on the buffers far more than those of a local disk. A storage node also builds the page, and two daemons pass it on, so its miss costs the most. Every commit waits for a round trip, so large buffers win back less of what writes lose.',
   points: ({ quick }: Plan) =>

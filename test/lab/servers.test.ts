@@ -3,7 +3,6 @@ import assert from 'node:assert/strict';
 import { promises as fs } from 'node:fs';
 import { pathToFileURL } from 'node:url';
 import { assertNoShortcut, countsOf } from '../../lab/experiments/counts.js';
-import { clusterPlan } from '../../lab/servers/cluster-plan.js';
 import { LabBench } from '../../lab/servers/bench.js';
 import { clusterPlan } from '../../lab/servers/cluster-plan.js';
 import { parseMetrics } from '../../lab/servers/metrics.js';
@@ -150,6 +149,21 @@ describe('the servers of an experiment', function () {
       ];
     assert.deepEqual(await switchesOf({}), { borrowing: false, pagePool: false });
     assert.deepEqual(await switchesOf({ pagePool: true }), { borrowing: false, pagePool: true });
+  });
+
+  it('fetch a page at each miss without keepFetched, although reading sets its hint bits', async () => {
+    const compute = { switches: { roundTripUs: 0, keepFetched: false, readAhead: false } };
+    const settings = { shared_buffers: '1MB', autovacuum: 'off' };
+    const server = await bench.cluster({ storageNodes: 1, compute, settings });
+    await sql(server, `create table t as select repeat('x', 1600) from generate_series(1, 2000)`);
+    await server.restart(settings);
+    const served = async (): Promise<number> =>
+      (await server.metrics()).nodes['1']!['aurora_storage_pages_served_total']!;
+    for (let round = 0; round < 3; round++) {
+      const before = await served();
+      await sql(server, 'select count(*) from t; checkpoint');
+      assert.ok((await served()) - before > 500 - 128, `round ${round}`);
+    }
   });
 
   it('hold readers to the simulated network unless they ask to borrow, and nodes to their share', async () => {

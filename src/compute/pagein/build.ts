@@ -89,6 +89,8 @@ export interface PageinEnvironment {
   superuser?: string;
   /** Whether the server's last process prepares the files for a warm start. */
   keepCache?: boolean;
+  /** Whether a fetched block stays off the disk even if PostgreSQL keeps setting hint bits in it. */
+  dropsHints?: boolean;
   /** Timeout of one fetch. */
   timeoutMs: number;
 }
@@ -277,6 +279,7 @@ export function pageinEnvironment(settings: PageinEnvironment): Record<string, s
     ...(settings.certificate === undefined ? {} : { AURORA_PAGEIN_CERTIFICATE: settings.certificate }),
     ...(settings.superuser === undefined ? {} : { AURORA_PAGEIN_SUPERUSER: settings.superuser }),
     ...(settings.keepCache ? { AURORA_PAGEIN_KEEP: '1' } : {}),
+    ...(settings.dropsHints ? { AURORA_PAGEIN_DROPS_HINTS: '1' } : {}),
     AURORA_PDEATHSIG: '1',
     AURORA_PARENT_PID: String(process.pid),
   };

@@ -36,6 +36,7 @@ export async function startPostgres(
   const sweeps = cache?.sweeps ?? (await onDisk(context, () => createSweepCounter(dirs.maps, install)));
   const paging = pageinEnvironment({
     ...pageinOf(context, dirs),
+    dropsHints: !context.config.switches.keepFetched,
     gatewayKey: context.gatewayKey,
     superuser: config.superuser,
     ...(walGate === undefined ? {} : { walGate }),

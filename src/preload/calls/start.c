@@ -113,7 +113,8 @@ __attribute__((constructor)) static void start(void)
     if (prewarm) _exit(prewarm_main(prewarm));
     /* These are not for the prewarmer, which is to fill the disk. */
     borrows = borrowing_configure();
-    if (pool_configure(maps) || borrows) hints_configure();
+    bool drops_hints = getenv("AURORA_PAGEIN_DROPS_HINTS") != NULL;
+    if (pool_configure(maps) || borrows || drops_hints) hints_configure(drops_hints);
     keeps_cache = getenv("AURORA_PAGEIN_KEEP") != NULL;
     const char *gate = getenv("AURORA_PAGEIN_WALGATE"), *keeper = getenv("AURORA_PARENT_PID");
     if (gate && walgate_configure(gate, keeper ? (pid_t) atol(keeper) : 0) < 0) {

@@ -264,7 +264,8 @@ static int read_run(const struct tracked *t, int fd, int lock_fd, const struct r
     int result = pages ? 0 : -1, err = errno;
     if (pages) deliver(read_request, run, pages);
     if (pages && keep && !read_request->keeps_none) keep_pages(t, fd, lock_fd, pages, run);
-    else if (pages && !copied && (read_request->keeps_none || pool_is_in_use())) hints_note(t, run, pages);
+    else if (pages && !copied && (read_request->keeps_none || pool_is_in_use() || hints_are_always_dropped()))
+        hints_note(t, run, pages);
     agent_unlock();
     errno = err;
     return result;

@@ -14,9 +14,13 @@ enum { WAS_DROPPED = 1, WAS_BORROWED = 2, NOTE_FLAGS = 3 };
 
 /* Shared by the server's processes. A note that another block has replaced only costs a write. */
 static uint64_t *notes;
+static bool drops_always;
 
-void hints_configure(void)
+bool hints_are_always_dropped(void) { return drops_always; }
+
+void hints_configure(bool always)
 {
+    drops_always = always;
     void *shared =
         mmap(NULL, PLACES * sizeof *notes, PROT_READ | PROT_WRITE, MAP_SHARED | MAP_ANONYMOUS, -1, 0);
     if (shared != MAP_FAILED) notes = shared;
@@ -83,7 +87,7 @@ bool hints_drop(const struct tracked *t, uint32_t length, uint32_t block, const 
     uint32_t file = file_of(t);
     uint64_t *place = &notes[(file + block) % PLACES], noted = __atomic_load_n(place, __ATOMIC_RELAXED);
     if (noted <= NOTE_FLAGS || (noted & ~(uint64_t) NOTE_FLAGS) != note_of(file, block, page)) return false;
-    if (noted & WAS_DROPPED) return pool_disk_is_short();
+    if (noted & WAS_DROPPED) return drops_always || pool_disk_is_short();
     __atomic_store_n(place, noted | WAS_DROPPED, __ATOMIC_RELAXED);
     return true;
 }

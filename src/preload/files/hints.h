@@ -16,8 +16,9 @@
 
 #pragma GCC visibility push(hidden)
 
-/* Without this call, before the first fork, no write is dropped. */
-void hints_configure(void);
+/* Without this call, before the first fork, no write is dropped. `always`: also while the disk has room. */
+void hints_configure(bool always);
+bool hints_are_always_dropped(void);
 
 /* Notes pages that a reader has got, and that stay REMOTE. */
 void hints_note(const struct tracked *t, struct range run, const char *pages);
