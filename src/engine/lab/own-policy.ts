@@ -1,7 +1,7 @@
 /** Loads policies from users' own modules. */
 import { createRequire } from 'node:module';
 import path from 'node:path';
-import { DbError, errorMessage } from '../../base/errors.js';
+import { DbError, errorMessage, hasErrno } from '../../base/errors.js';
 import { packageRoot } from '../../base/package-root.js';
 
 /**
@@ -14,6 +14,11 @@ export function loadModule(file: string, bad: (why: string, cause: unknown) => D
   } catch (cause) {
     if (/^Cannot find (package|module) 'openaurora(\/policies)?'/.test(errorMessage(cause)))
       throw noLibrary(file, cause);
+    if (hasErrno(cause, 'ERR_REQUIRE_ASYNC_MODULE'))
+      throw bad(
+        'it, or a module that it imports, has an "await" outside of functions: move that into one',
+        cause,
+      );
     throw bad(errorMessage(cause).split('\n')[0]!, cause);
   }
 }
