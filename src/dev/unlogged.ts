@@ -28,7 +28,9 @@ interface Relation {
   readonly name: string;
   readonly isSequence: boolean;
   readonly isUnlogged: boolean;
-  readonly columns: { name: string; place: string }[] | null;
+  readonly columns: { name: string; place: string; type: string }[] | null;
+  /** Those that fire under session_replication_role = replica, each with the word that enables it so. */
+  readonly triggers: { name: string; mode: string }[] | null;
   /** `orphans` deletes the rows that violate the key, and returns them. */
   readonly foreignKeys: { definition: string; orphans: string }[] | null;
 }
@@ -50,8 +52,11 @@ const ORPHANS = `
 const RELATIONS = `
   select coalesce(json_agg(r), '[]') from (
     select oid, oid::regclass as name, relkind = 'S' as "isSequence", relpersistence = 'u' as "isUnlogged",
-      (select json_agg(json_build_object('name', quote_ident(attname), 'place', concat_ws(' ', attrelid, attnum, atttypid)))
+      (select json_agg(json_build_object('name', quote_ident(attname), 'place', concat_ws(' ', attrelid, attnum, atttypid),
+         'type', format_type(atttypid, atttypmod)))
        from pg_attribute where attrelid = c.oid and attnum > 0 and not attisdropped and attgenerated = '') as columns,
+      (select json_agg(json_build_object('name', quote_ident(tgname), 'mode', case tgenabled when 'A' then 'always' else 'replica' end))
+       from pg_trigger where tgrelid = c.oid and tgenabled in ('A', 'R')) as triggers,
       (select json_agg(json_build_object('definition', pg_get_constraintdef(oid), 'orphans', (${ORPHANS})))
        from pg_constraint where conrelid = c.oid and contype = 'f' and convalidated and relpersistence = 'u'
          and confrelid in (select oid from pg_class where relkind = 'p' or conparentid = 0 and not relispartition)) as "foreignKeys"
@@ -132,9 +137,13 @@ async function beginReading(from: Wire, kept: readonly Relation[] | undefined): 
 
 async function copyRows(from: Wire, to: Wire, say: Say, { isLenient, held }: Manner): Promise<string[]> {
   // Triggers have fired for these rows already, and foreign keys are checked when all tables are filled.
-  await sql(to, 'begin; set local session_replication_role = replica');
+  await sql(to, 'begin; set local session_replication_role = replica; set local event_triggers = off');
   const all = await relationsOf(to);
   const [targets, filled] = [all.filter(({ isUnlogged }) => isUnlogged), [] as string[]];
+  const triggers = targets.flatMap(({ name, triggers }) =>
+    (triggers ?? []).map((trigger) => ({ table: `alter table only ${name}`, ...trigger })),
+  );
+  for (const { table, name } of triggers) await sql(to, `${table} disable trigger ${name}`);
   await beginReading(from, held && targets);
   const sources = await relationsOf(from);
   const onBoth = (text: string): Promise<unknown> => Promise.all([sql(from, text), sql(to, text)]);
@@ -156,6 +165,10 @@ async function copyRows(from: Wire, to: Wire, say: Say, { isLenient, held }: Man
       const found = match('place') ?? match('name');
       if (found && found.name !== column.name && match('name'))
         say(`note: column ${column.name} of unlogged table ${name} has the values of column ${found.name}`);
+      if (found && found.type !== column.type)
+        say(
+          `warning: column ${column.name} of unlogged table ${name} is converted from ${found.type} to ${column.type}`,
+        );
       if (source && !found)
         say(`warning: column ${column.name} of unlogged table ${name} has lost its values`);
       return found ? [[found.name, column.name] as const] : [];
@@ -198,6 +211,7 @@ async function copyRows(from: Wire, to: Wire, say: Say, { isLenient, held }: Man
       i = -1;
     }
   }
+  for (const { table, name, mode } of triggers) await sql(to, `${table} enable ${mode} trigger ${name}`);
   // The commit must show in the WAL, even without any row, so that the copy is not taken for its source.
   await sql(to, 'select pg_current_xact_id(); commit');
   return filled;

@@ -220,6 +220,21 @@ describe('the earlier states of aurora dev', function () {
     assert.equal(await must(sql('select count(*) from owner'), jobs), '1');
   });
 
+  it('fires no trigger for the unlogged rows that it keeps, and says that it converts them', async () => {
+    const trigger = (mode: string): string =>
+      `create trigger on_${mode} before insert on kept for each row execute function zero(); alter table kept enable ${mode} trigger on_${mode}`;
+    await must(
+      'git switch -qc triggers main',
+      sql(`create unlogged table kept (n numeric(6,1)); insert into kept values (7);
+        create function zero() returns trigger language plpgsql as 'begin new.n = 0; return new; end';
+        ${trigger('always')}; ${trigger('replica')}`),
+      sql('alter table kept alter n type numeric(9,4)'),
+    );
+    assert.match(await must('aurora dev undo 2>&1'), /converted from numeric\(9,4\) to numeric\(6,1\)/);
+    const modes = `select string_agg(tgenabled::text, '' order by tgname) from pg_trigger where tgrelid = 'kept'::regclass`;
+    assert.equal(await must(sql(`select n, (${modes}) from kept`)), '7.0|AR');
+  });
+
   it('runs a command while another work tree holds the lock of the project', async () => {
     const project = path.dirname(cluster);
     const lock = openSqlite(path.join(project, `../run/${path.basename(project)}.lock`), {
