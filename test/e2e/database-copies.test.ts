@@ -4,16 +4,22 @@
  * databases are read on the way, because a read creates the files that a copy would otherwise lack.
  */
 import assert from 'node:assert/strict';
+import { promises as fs } from 'node:fs';
+import path from 'node:path';
 import type pg from 'pg';
+import { freePort } from '../../src/cluster/ports.js';
 import { parseLsn } from '../../src/engine/lsn.js';
 import { random } from '../chaos/random.js';
 import { IS_LONG, seedsOf } from '../engine/pages/oracle.js';
-import { TestCluster } from '../helpers/cluster.js';
+import { mustRun } from '../commands/cli.js';
+import { eventually, TestCluster } from '../helpers/cluster.js';
 import { caughtUp, Computes } from '../helpers/computes.js';
 import { printOnFailure } from '../helpers/fixture.js';
 import { startPlainPostgres, type PlainPostgres } from '../helpers/plain-postgres.js';
+import { assertSamePages } from '../helpers/same-pages.js';
 import { SHORT_HISTORY } from '../helpers/short-history.js';
-import { withEnvironment } from '../helpers/storage-settings.js';
+import { withEnvironment, withStorageSettings } from '../helpers/storage-settings.js';
+import { OLD, UPGRADE } from '../helpers/upgrade.js';
 
 const STEPS = IS_LONG ? 200 : 70;
 const DATABASES_MAX = 7;
@@ -174,5 +180,128 @@ for (const seed of seedsOf('0', '0-5'))
         assert.deepEqual(await branch.sql(LOGGED, database), expected, `${database} in a branch`);
         await branch.amcheck(database);
       }
+    });
+  });
+
+for (const seed of seedsOf('0', '0-1'))
+  describe(`e2e: copies of databases that storage has not written yet (SEED=${seed})`, function () {
+    this.timeout(900_000);
+    const chance = random(seed);
+    const anyOf = <T>(all: readonly T[]): T => all[Math.floor(chance() * all.length)]!;
+    const databases = new Set(['d0']);
+    const others: TestCluster[] = [];
+    let cluster: TestCluster;
+    let plain: PlainPostgres;
+    let steps = 0;
+
+    const aurora = (...args: string[]): Promise<unknown> => mustRun([...args, '-D', cluster.layout.root]);
+    const both = (sql: string, database = 'postgres'): Promise<unknown> =>
+      Promise.all([cluster.sql(sql, database), plain.sql(sql, database)]);
+
+    /** It ends with a new copy whose template has changed since. */
+    async function history(): Promise<void> {
+      for (const dice of [...Array.from({ length: 10 }, chance), 0.5]) {
+        const database = anyOf([...databases]);
+        if (dice < 0.2 && databases.size > 2) {
+          await both(`drop database ${database}`);
+          databases.delete(database);
+          continue;
+        }
+        if (dice === 0.5 || dice > 0.8) {
+          await both(`create database d${++steps} template ${database}`);
+          databases.add(`d${steps}`);
+        }
+        await both(anyOf(CHANGES)(anyOf(TABLES), 1 + Math.floor(chance() * 200)), database);
+      }
+    }
+
+    async function assertSame(server: TestCluster, contents = LOGGED): Promise<void> {
+      for (const database of databases) {
+        assert.deepEqual(await server.sql(contents, database), await plain.sql(contents, database), database);
+        await server.amcheck(database);
+      }
+    }
+
+    /** Starts the cluster that this command creates. */
+    async function made(...args: string[]): Promise<TestCluster> {
+      const other = await TestCluster.place();
+      others.push(other);
+      other.port = await freePort();
+      await mustRun([...args, '--storage-nodes=1', '-D', other.layout.root, '-p', String(other.port)]);
+      other.poll();
+      if (args[0] === 'restore') await other.start();
+      return other;
+    }
+
+    before(async () => {
+      const options = { hasTemplates: true, storageNodes: 3, postgresMajor: OLD };
+      const scrub = { intervalMs: 2000, pagesIntervalMs: 200, dutyPercent: 20 };
+      cluster = await withStorageSettings({ scrub }, () => TestCluster.start(options));
+      plain = await startPlainPostgres();
+      await both('create database d0');
+      await both(`create extension amcheck; ${TABLES.map(tableOf).join(';')}`, 'd0');
+      for (const table of TABLES) await both(CHANGES[0]!(table, 200), 'd0');
+    });
+    beforeEach(history);
+    afterEach(() => Promise.all(others.splice(0).map((other) => other.destroy())));
+    after(() => Promise.all([cluster?.destroy(), plain?.destroy()]));
+    printOnFailure(() => cluster?.logs());
+
+    it('are the same on all nodes, as the scrub finds too, and on one that is rebuilt', async () => {
+      const scrubOf = (id: string) => cluster.withNode(id, async (node) => (await node.status()).scrub);
+      const { passes } = await scrubOf('1');
+      await eventually('a whole pass has run', async () => (await scrubOf('1')).passes > passes + 1, 300_000);
+      const { pagesDiffering, findings } = await scrubOf('1');
+      assert.deepEqual([pagesDiffering, findings], [0, []]);
+      for (const { id } of cluster.storageNodes) {
+        await cluster.killStorage(id);
+        if (id === '3') await fs.rm(path.join(cluster.storageNodes[2]!.dir, 'pages'), { recursive: true });
+        await cluster.startStorage(id);
+      }
+      await eventually('node 3 is rebuilt', async () => {
+        const { voter, rebuild } = (await cluster.status()).storage[2]!;
+        return voter === true && rebuild === null;
+      });
+      await assertSamePages(cluster);
+      await assertSame(cluster, ALL);
+    });
+
+    it('are in a base backup, and in the WAL after it, also for an instant restore', async () => {
+      const url = `file://${cluster.root}/backups`;
+      await fs.mkdir(new URL(url));
+      await aurora('backup', 'configure', '--to', url);
+      await aurora('backup', 'start', '--wait');
+      await history();
+      // A stop archives all WAL.
+      await cluster.stop();
+      await cluster.start();
+      const from = `${url}/${(await cluster.status()).volume.id}`;
+      for (const how of [[], ['--instant']]) await assertSame(await made('restore', from, ...how));
+      await aurora('backup', 'configure', '--off');
+    });
+
+    it('reach a cluster that follows this one', async () => {
+      const url = `postgresql://${cluster.superuser}@127.0.0.1:${cluster.port}/postgres`;
+      const follower = await made(
+        'follow',
+        'start',
+        url,
+        '-c',
+        'fast',
+        '--source-secret',
+        cluster.layout.secret,
+      );
+      await history();
+      await caughtUp(await cluster.client(), await follower.client());
+      await mustRun(['follow', 'promote', '--force', '-D', follower.layout.root]);
+      await assertSame(follower);
+    });
+
+    it('survive an upgrade', async () => {
+      await cluster.sql(
+        'select pg_drop_replication_slot(slot_name) from pg_replication_slots where not active',
+      );
+      await aurora(...UPGRADE);
+      await assertSame(cluster, ALL);
     });
   });
