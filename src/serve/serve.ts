@@ -18,10 +18,10 @@ import { GatewayProcess } from './host/gateway.js';
 import { LogCopier } from './host/logs.js';
 import { serveProbes } from './host/probes.js';
 import { shutDown } from './host/shut-down.js';
-import { settleDirectory, startDaemons, wantedNetwork } from './host/start.js';
+import { wantedNetwork } from './host/start.js';
 import { daemonsOf, Supervisor } from './host/supervise.js';
 import { Systemd } from './host/systemd.js';
-import { restoreModes } from './host/volume.js';
+import { restoreModes, settleDirectory } from './host/volume.js';
 import { withHint } from '../base/errors.js';
 import { type Output } from './output.js';
 import type { ServeSettings } from './settings.js';
@@ -161,10 +161,7 @@ export class Host {
     const stop = this.stopping.signal;
     const supervisor = new Supervisor(root, say, stop);
     const network = wantedNetwork(settings, self, say);
-    const start = async (): Promise<void> => {
-      await startDaemons(settings, network, say, stop);
-      supervisor.expectAll();
-    };
+    const start = (): Promise<void> => supervisor.start({ port: settings.port, network });
     if (isRemoved(root)) {
       await leave(root, say);
       this.obstacle = REMOVED;

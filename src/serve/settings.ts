@@ -4,6 +4,7 @@ import type { GivenKey } from '../api/server/keyring.js';
 import type { RestoreTarget } from '../archive/catalog.js';
 import type { BaseEvery } from '../archive/settings.js';
 import { nameOfHost, networkOf, type Network } from '../cluster/network.js';
+import type { IssuedCertificate } from './upkeep/client-certificate.js';
 import { DbError } from '../base/errors.js';
 import type { Endpoint } from '../net/storage-client.js';
 import { endpointOf } from '../storage/config.js';
@@ -55,14 +56,6 @@ export interface RestoreWish {
 export interface GivenCertificate {
   readonly certFile: string;
   readonly keyFile: string;
-}
-
-/** A certificate from the cluster's CA. */
-export interface IssuedCertificate {
-  /** Its names, besides those of the loopback interface. */
-  readonly hosts: readonly string[];
-  /** There are other hosts, which must show the same one. */
-  readonly isShared: boolean;
 }
 
 /** An undefined field keeps its value, or gets the default. */

@@ -5,13 +5,13 @@
 import { withNodes } from '../../cluster/connections/node-clients.js';
 import { Cluster } from '../../cluster/records/cluster.js';
 import { Computes } from '../../cluster/status/all-computes.js';
+import type { Say } from '../../cluster/operation/operation.js';
 import type { StorageNeed } from '../../compute/control/status.js';
 import { DEFAULT_FAILOVER_TIMES, isHeard, mergeReports } from '../../engine/computes/policy.js';
 import { errorMessage, isDbError } from '../../base/errors.js';
 import { inParallel } from '../../base/time/in-parallel.js';
 import { untilStopped } from '../../base/time/waiting.js';
 import { pause } from '../../base/timers.js';
-import type { Say } from '../output.js';
 
 /** How much later than this host the host of a primary with unlogged relations may get its signal. */
 const LATER_SIGNAL_MS = 10_000;

@@ -1,22 +1,32 @@
 /**
- * Restarts the daemons of this host that should run and do not, main's and the branches'. Commands record which should
- * (base/daemon/wanted-file.ts). A storage node's own watchdog comes first.
+ * Starts this host's daemons, and restarts those that should run and do not, main's and the branches'. Commands record
+ * which should (base/daemon/wanted-file.ts). A storage node's own watchdog comes first.
  */
+import { mkdirSync } from 'node:fs';
 import { setImmediate } from 'node:timers/promises';
 import { endDaemon } from '../../cluster/daemons/daemon-process.js';
-import { startCompute, startStorageNode } from '../../cluster/daemons/start.js';
+import {
+  startCluster,
+  startCompute,
+  startStorageNode,
+  type StartOptions,
+} from '../../cluster/daemons/start.js';
 import { withCluster } from '../../cluster/operation/context.js';
 import { Cluster } from '../../cluster/records/cluster.js';
 import { branchLayouts, clusterLayout, type ClusterLayout } from '../../cluster/directory/layout.js';
 import { whileStartingHere } from '../../cluster/daemons/start-turn.js';
 import { computeDaemonName, isActive, pidFile, storageDaemonName } from '../../cluster/directory/running.js';
-import { DbError, isDbError, withHint } from '../../base/errors.js';
+import type { Say } from '../../cluster/operation/operation.js';
+import { DbError, ignoring, isDbError, withHint } from '../../base/errors.js';
 import { pause } from '../../base/timers.js';
 import { DEATHS_MAX, pauseSeconds, RECOVERED_MS } from '../../base/daemon/restart-policy.js';
 import { isWanted, recordUnwanted, recordWanted, wantedIn } from '../../base/daemon/wanted-file.js';
-import { type Say } from '../output.js';
-import { START_MS } from './start.js';
+import { within } from '../../base/time/waiting.js';
 
+/** The time that a compute has for its election, before it exits and is restarted. */
+export const START_MS = 300_000;
+/** Daemons that need longer, perhaps because they wait for other hosts, continue by themselves. */
+const PATIENCE_MS = 10_000;
 const ROUND_MS = 1000;
 /** There may be hundreds of branches. */
 const BRANCH_ROUNDS = 3;
@@ -46,8 +56,20 @@ export class Supervisor {
     this.home = clusterLayout(root);
   }
 
-  /** Call this after the host's start, which only warns of a daemon that the cluster can do without. */
-  expectAll(): void {
+  /** Throws what startCluster throws, unless the daemons run or are on their way. */
+  async start(addresses: Pick<StartOptions, 'port' | 'network'>): Promise<void> {
+    const { root } = this.home;
+    this.stop.throwIfAborted();
+    for (const { dir } of Cluster.read(root).computes) mkdirSync(dir, { recursive: true, mode: 0o711 });
+    const options = { ...addresses, root, timeoutMs: START_MS, wait: true, progress: this.say };
+    await within(PATIENCE_MS, [this.stop], (enough) =>
+      startCluster({ ...options, enough, hooks: { signal: this.stop } }),
+    ).catch(ignoring('CLUSTER_RUNNING', 'CLUSTER_TIMEOUT'));
+    this.expectAll();
+  }
+
+  /** A start only warns of a daemon that the cluster can do without. */
+  private expectAll(): void {
     const listed = Cluster.use(this.home.root, ({ manifest }) =>
       manifest.cluster.branches.map(({ root }) => root),
     );

@@ -6,8 +6,12 @@ import { clusterLayout } from '../../cluster/directory/layout.js';
 import { makeDirectories } from '../../cluster/files/new-directory.js';
 import { realPath } from '../../cluster/directory/place.js';
 import { unlessAbsent } from '../../base/absent-files.js';
-import type { Say } from '../output.js';
 import { runsHere } from '../../cluster/records/runs-here.js';
+import type { Say } from '../../cluster/operation/operation.js';
+import { Cluster } from '../../cluster/records/cluster.js';
+import { settleAsSameMember } from '../../cluster/files/new-place.js';
+import { START_MS } from './supervise.js';
+import { markIfCopied } from '../forming/copy.js';
 
 const OPEN_TO_OTHERS = 0o077;
 
@@ -34,8 +38,20 @@ export async function restoreModes(root: string, say: Say): Promise<void> {
   await fs.chmod(secret, 0o600);
 }
 
+/** Adapts a directory that may have been copied or moved. One that has nothing to do with other hosts is left to the start. */
+export async function settleDirectory(
+  { root, peers, cacheDir }: { root: string; peers: object | null; cacheDir: string | null },
+  say: Say,
+): Promise<void> {
+  if (peers) markIfCopied(root);
+  await linkCache(root, cacheDir);
+  const hasOthers = Cluster.use(root, ({ manifest }) => manifest.storageNodes.some(({ dir }) => dir === ''));
+  if (peers || hasOthers)
+    await settleAsSameMember(clusterLayout(root), { timeoutMs: START_MS, progress: say });
+}
+
 /** Makes the directory of main's computes a link into the cache, which may have been emptied. Throws CLUSTER_DIR. */
-export async function linkCache(root: string, cacheDir: string | null): Promise<void> {
+async function linkCache(root: string, cacheDir: string | null): Promise<void> {
   const link = path.join(root, 'compute');
   if (runsHere(root)) return;
   if (cacheDir !== null) {

@@ -18,17 +18,23 @@ import {
   serves,
 } from '../../cluster/tls/certificates.js';
 import { sslFile } from '../../cluster/tls/ssl-file.js';
+import type { Say } from '../../cluster/operation/operation.js';
 import { chooseAccount, reachableBy } from '../../postgres/account.js';
 import { readIfThere } from '../../base/absent-files.js';
 import { DbError, isDbError } from '../../base/errors.js';
 import type { MembersDocument } from '../../engine/register/index.js';
 import { replaceFile } from '../../base/replace-file.js';
-import type { Say } from '../output.js';
-import type { IssuedCertificate, ServeSettings } from '../settings.js';
-import { readGiven } from './given-certificate.js';
 import { HostComputes, servedHere } from './host-computes.js';
 
 const RELOAD_MS = 30_000;
+
+/** A certificate from the cluster's CA. */
+export interface IssuedCertificate {
+  /** Its names, besides those of the loopback interface. */
+  readonly hosts: readonly string[];
+  /** There are other hosts, which must show the same one. */
+  readonly isShared: boolean;
+}
 
 interface WithCertificate extends MembersDocument {
   /** With its key, as PEM. */
@@ -42,9 +48,10 @@ export class ClientCertificate extends EventEmitter<{ changed: [] }> {
   /** Directories whose servers have not loaded the present file. */
   private readonly stale = new Set<string>();
 
+  /** `settings`: a function reads a given certificate and its key. Null: no TLS. */
   constructor(
     private readonly home: string,
-    private readonly settings: ServeSettings['ssl'],
+    private readonly settings: IssuedCertificate | (() => string) | null,
     private readonly say: Say,
   ) {
     super();
@@ -56,7 +63,7 @@ export class ClientCertificate extends EventEmitter<{ changed: [] }> {
     const { settings } = this;
     if (settings === null) return fs.rm(this.file, { force: true });
     await this.install(
-      'certFile' in settings ? readGiven(settings) : await this.ownCertificate(settings.hosts),
+      typeof settings === 'function' ? settings() : await this.ownCertificate(settings.hosts),
     );
   }
 
@@ -64,7 +71,7 @@ export class ClientCertificate extends EventEmitter<{ changed: [] }> {
   async refresh(): Promise<void> {
     const { settings } = this;
     if (settings === null) return;
-    const pem = 'certFile' in settings ? readGiven(settings) : await this.issued(settings);
+    const pem = typeof settings === 'function' ? settings() : await this.issued(settings);
     if (pem !== readIfThere(this.file)) {
       await this.install(pem);
       this.emit('changed');

@@ -1,6 +1,5 @@
-/** Keeps this host in step with the cluster's record of what should run: its hosts, their branches, and the API's keys. */
+/** Keeps this host in step with the cluster's record of what should run: its hosts and their branches. */
 import { setImmediate } from 'node:timers/promises';
-import { shareKeys } from '../../api/store/cluster-keys.js';
 import { adoptBranch, announceHost } from '../../cluster/branches/branch-hosts.js';
 import { syncBranchesWith } from '../../cluster/branches/registry/hosts.js';
 import { BranchRegistry } from '../../cluster/branches/registry/registry.js';
@@ -12,10 +11,10 @@ import { clusterLayout } from '../../cluster/directory/layout.js';
 import { computeDaemonName } from '../../cluster/directory/running.js';
 import { DocumentWatch } from '../../cluster/hosts/record/document-watch.js';
 import { hostsIn, isRemoved, ownHost, recordOwnHost } from '../../cluster/hosts/record/host-list.js';
+import type { Say } from '../../cluster/operation/operation.js';
 import { ignoring, isDbError, withHint } from '../../base/errors.js';
 import type { MembersDocument } from '../../engine/register/index.js';
 import { recordWanted, wantedIn } from '../../base/daemon/wanted-file.js';
-import { type Say } from '../output.js';
 
 /** A command that could not announce its change does not tell this process, so it also looks without a cause. */
 const AGAIN_MS = 60_000;
@@ -32,10 +31,11 @@ export class RecordFollower {
   private announcedMs = -Infinity;
   private hasLeft = false;
 
-  /** `peer`: this host's entry in its peers. */
+  /** `peer`: this host's entry in its peers. `onDocument` follows the other parts of the record. */
   constructor(
     private readonly home: string,
     private readonly peer: string | null,
+    private readonly onDocument: (document: MembersDocument | null) => Promise<void>,
     private readonly say: Say,
     private readonly stop: AbortSignal,
   ) {
@@ -91,7 +91,7 @@ export class RecordFollower {
     // The rest only writes, which a full disk or document may prevent without harm to clients.
     this.hasFollowed = true;
     await recordOwnHost(home, { peer: this.peer ?? undefined });
-    await shareKeys(home, document);
+    await this.onDocument(document);
     if (!announcesBranches) return;
     for (const { root } of Cluster.use(home, ({ manifest }) => manifest.cluster.branches)) {
       await announceHost(root).catch(unlessDeleted);

@@ -1,4 +1,5 @@
 /** The work of `aurora serve` beside its daemons: the cluster's record, certificates, backups, and a primary that needs a successor. */
+import { shareKeys } from '../../api/store/cluster-keys.js';
 import { Cluster } from '../../cluster/records/cluster.js';
 import { keepHostSettings } from '../../cluster/records/host-settings.js';
 import { clusterLayout } from '../../cluster/directory/layout.js';
@@ -17,6 +18,7 @@ import type { BackupWish, ServeSettings } from '../settings.js';
 import { applyBackups } from './backups.js';
 import { ClientCertificate } from './client-certificate.js';
 import { RecordFollower } from './follow-record.js';
+import { readGiven } from './given-certificate.js';
 import { LatePrimaryWatch } from './take-over.js';
 
 const ROUND_MS = 5000;
@@ -33,7 +35,12 @@ export class Upkeep {
     private readonly say: Say,
     private readonly stop: AbortSignal,
   ) {
-    this.certificate = new ClientCertificate(settings.root, settings.ssl, say);
+    const { root, ssl } = settings;
+    this.certificate = new ClientCertificate(
+      root,
+      ssl && 'certFile' in ssl ? () => readGiven(ssl) : ssl,
+      say,
+    );
   }
 
   /** Call it before the daemons start. Throws USAGE_TLS. */
@@ -53,7 +60,8 @@ export class Upkeep {
     const { root, backups } = this.settings;
     const checkMs = renewalCheckMs();
     const latePrimary = new LatePrimaryWatch(root, this.say);
-    const follower = (this.follower = new RecordFollower(root, self, this.say, this.stop));
+    const follower = new RecordFollower(root, self, (seen) => shareKeys(root, seen), this.say, this.stop);
+    this.follower = follower;
     await Promise.all([
       this.repeat("follow the cluster's record", RECORD_MS, () => follower.check()).finally(() =>
         follower.close(),
