@@ -12,20 +12,25 @@ import { isRestartOn } from '../base/daemon/restart-policy.js';
 import { finishJoin, unfinishedJoin } from './forming/finish-join.js';
 import { Forming } from './forming/form.js';
 import { Peers } from './forming/peers.js';
-import { assertUsable, clearUnfinished, leaveIfEmpty, ownDirectory } from './forming/progress.js';
+import {
+  assertUsable,
+  clearUnfinished,
+  leaveIfEmpty,
+  ownDirectory,
+} from '../cluster/hosts/serving/progress.js';
 import { runApi } from './host/api.js';
 import { GatewayProcess } from './host/gateway.js';
 import { LogCopier } from './host/logs.js';
 import { serveProbes } from './host/probes.js';
 import { shutDown } from './host/shut-down.js';
-import { wantedNetwork } from './host/start.js';
-import { daemonsOf, Supervisor } from './host/supervise.js';
+import { wantedNetwork } from './host/network.js';
+import { daemonsOf, Supervisor } from '../cluster/daemons/supervise.js';
 import { Systemd } from './host/systemd.js';
-import { restoreModes, settleDirectory } from './host/volume.js';
+import { restoreModes, settleDirectory } from '../cluster/hosts/serving/volume.js';
 import { withHint } from '../base/errors.js';
 import { type Output } from './output.js';
 import type { ServeSettings } from './settings.js';
-import { leave, REMOVED } from './upkeep/follow-record.js';
+import { leave, REMOVED } from '../cluster/hosts/record/follow-record.js';
 import { Upkeep } from './upkeep/upkeep.js';
 import { exitWithCluster } from '../base/daemon/held-directory.js';
 

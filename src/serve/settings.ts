@@ -4,7 +4,7 @@ import type { GivenKey } from '../api/server/keyring.js';
 import type { RestoreTarget } from '../archive/catalog.js';
 import type { BaseEvery } from '../archive/settings.js';
 import { nameOfHost, networkOf, type Network } from '../cluster/network.js';
-import type { IssuedCertificate } from './upkeep/client-certificate.js';
+import type { IssuedCertificate } from '../cluster/hosts/serving/client-certificate.js';
 import { DbError } from '../base/errors.js';
 import type { Endpoint } from '../net/storage-client.js';
 import { endpointOf } from '../storage/config.js';

@@ -2,7 +2,7 @@
 import assert from 'node:assert/strict';
 import { mkdirSync, readdirSync, rmSync, writeFileSync } from 'node:fs';
 import path from 'node:path';
-import { assertUsable, clearUnfinished, recordProgress } from '../../src/serve/forming/progress.js';
+import { assertUsable, clearUnfinished, recordProgress } from '../../src/cluster/hosts/serving/progress.js';
 import { useDirectory } from '../helpers/fixture.js';
 
 describe('a directory that was being made', () => {

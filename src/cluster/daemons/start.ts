@@ -25,7 +25,7 @@ import type { StartHooks } from '../directory/lock.js';
 import type { ComputeInfo, Manifest, StorageNodeInfo, VolumeInfo } from '../records/manifest.js';
 import { whileStartingHere } from './start-turn.js';
 import { keepSpareSpace } from '../directory/spare-space.js';
-import { hostSettings } from '../records/host-settings.js';
+import { hostSettings } from './host-settings.js';
 import { keptPoolSettings } from '../records/pool-settings.js';
 import { bindHost, listenAddresses, withFormerAdvertise, type Network } from '../network.js';
 import { freePort, portIsFree, assertPortFree } from '../ports.js';

@@ -21,7 +21,7 @@ import { pause } from '../../base/timers.js';
 import { computeName, DEFAULT_PORT, type ServeSettings } from '../settings.js';
 import { stillJoining } from './decide.js';
 import type { Peers } from './peers.js';
-import { readProgress, recordProgress, type Progress } from './progress.js';
+import { readProgress, recordProgress, type Progress } from '../../cluster/hosts/serving/progress.js';
 
 /** One attempt may copy all data. */
 const ATTEMPT_MS = 24 * 3_600_000;

@@ -16,15 +16,15 @@ import { untilStopped } from '../../base/time/waiting.js';
 import { Identity } from '../../storage/identity.js';
 import { firstStartOptions } from '../first-start/options.js';
 import { restoreAtFirstStart } from '../first-start/restore.js';
-import { newScratchName, withScratch } from '../first-start/scratch-directory.js';
+import { newScratchName, withScratch } from '../../cluster/create/scratch-directory.js';
 import { withoutRepeats, type Say } from '../output.js';
 import { pause } from '../../base/timers.js';
 import { assertNoBackups } from '../upkeep/backups.js';
 import { computeName, DEFAULT_PORT, ownNetwork, type ServeSettings } from '../settings.js';
-import { absentVoters, forgetCopy, isMarkedCopy } from './copy.js';
+import { absentVoters, forgetCopy, isMarkedCopy } from '../../cluster/hosts/serving/copy.js';
 import { decide, obstacleOfCopy, selfIn, type PeerAnswer, type PeerReport } from './decide.js';
 import type { PeerMembers, Peers } from './peers.js';
-import { BESIDE_CLUSTER, recordProgress } from './progress.js';
+import { BESIDE_CLUSTER, recordProgress } from '../../cluster/hosts/serving/progress.js';
 
 const ROUND_MS = 500;
 /** An election does not wait for a slow node. The others may also wait for this host, if it had the primary. */

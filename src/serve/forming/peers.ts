@@ -14,10 +14,10 @@ import { quorumOf, type Configuration } from '../../engine/quorum/index.js';
 import { addressText } from '../../net/routes.js';
 import { endpointOf } from '../../storage/config.js';
 import type { PeerSettings } from '../settings.js';
-import { isMarkedCopy } from './copy.js';
+import { isMarkedCopy } from '../../cluster/hosts/serving/copy.js';
 import { obstacleOfJoin, type Applicant, type Holding, type PeerAnswer, type PeerReport } from './decide.js';
 import { isOtherSecret, PeerLink } from './peer-link.js';
-import { readProgress } from './progress.js';
+import { readProgress } from '../../cluster/hosts/serving/progress.js';
 
 /** A member usually starts after the first round, which a lost peer should not hold up for long. */
 const FIRST_REPORT_MS = 2000;

@@ -3,7 +3,7 @@ import { once } from 'node:events';
 import { daemonLogger } from '../../base/daemon/daemon-log.js';
 import type { Output } from '../output.js';
 import type { ApiSettings, ServeSettings } from '../settings.js';
-import type { ClientCertificate } from '../upkeep/client-certificate.js';
+import type { ClientCertificate } from '../../cluster/hosts/serving/client-certificate.js';
 
 /** The defaults of `aurora api`. */
 const LIMITS = { projectId: 'aurora', branchesMax: 50, rate: 1200 };

@@ -4,7 +4,7 @@ import { isDbError } from '../../base/errors.js';
 import { within } from '../../base/time/waiting.js';
 import { withoutRepeats, type Say } from '../output.js';
 import { handOverAll } from '../upkeep/hand-over.js';
-import { outlastPrimaries } from './outlast.js';
+import { outlastPrimaries } from '../../cluster/hosts/serving/outlast.js';
 
 /** With the default drain and an immediate stop, these fit into the 90 s that systemd waits by default. */
 const HAND_OVER_MS = 30_000;

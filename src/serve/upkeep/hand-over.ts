@@ -14,7 +14,7 @@ import { errorMessage, isDbError } from '../../base/errors.js';
 import { inParallel } from '../../base/time/in-parallel.js';
 import { untilStopped } from '../../base/time/waiting.js';
 import type { Say } from '../output.js';
-import { HostComputes, servedHere } from './host-computes.js';
+import { HostComputes, servedHere } from '../../cluster/computes/host-computes.js';
 
 const POLL_MS = 100;
 /** Time for computes that were woken to send their first heartbeats. */

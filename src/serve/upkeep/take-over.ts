@@ -1,7 +1,7 @@
 /** The case in which a host makes its own replica the primary, although no primary has failed. */
 import { firstWithoutPrimary } from '../../engine/computes/leaving.js';
 import type { Say } from '../output.js';
-import { HostComputes } from './host-computes.js';
+import { HostComputes } from '../../cluster/computes/host-computes.js';
 
 /** Time that the primary's host gets to start, after the others have. */
 const LATE_PRIMARY_MS = 30_000;

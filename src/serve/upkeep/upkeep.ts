@@ -1,7 +1,7 @@
 /** The work of `aurora serve` beside its daemons: the cluster's record, certificates, backups, and a primary that needs a successor. */
 import { shareKeys } from '../../api/store/cluster-keys.js';
 import { Cluster } from '../../cluster/records/cluster.js';
-import { keepHostSettings } from '../../cluster/records/host-settings.js';
+import { keepHostSettings } from '../../cluster/daemons/host-settings.js';
 import { clusterLayout } from '../../cluster/directory/layout.js';
 import { ClusterManager } from '../../cluster/manager/manager.js';
 import { NOTHING_EXPECTED, writeExpected, type Expected } from '../../cluster/status/expected.js';
@@ -16,8 +16,8 @@ import { withoutRepeats, type Say } from '../output.js';
 import { pause } from '../../base/timers.js';
 import type { BackupWish, ServeSettings } from '../settings.js';
 import { applyBackups } from './backups.js';
-import { ClientCertificate } from './client-certificate.js';
-import { RecordFollower } from './follow-record.js';
+import { ClientCertificate } from '../../cluster/hosts/serving/client-certificate.js';
+import { RecordFollower } from '../../cluster/hosts/record/follow-record.js';
 import { readGiven } from './given-certificate.js';
 import { LatePrimaryWatch } from './take-over.js';
 

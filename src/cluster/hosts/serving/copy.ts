@@ -1,12 +1,12 @@
 /** Remembers that the directory is a copy, which may be an older one, until the host has been allowed to start. */
 import { existsSync } from 'node:fs';
 import path from 'node:path';
-import { removeFile } from '../../base/absent-files.js';
-import { Cluster } from '../../cluster/records/cluster.js';
-import { ASK_TIMEOUT_MS, withNodes } from '../../cluster/connections/node-clients.js';
-import { storagePid } from '../../cluster/directory/running.js';
-import { DEFAULT_FAILOVER_TIMES, isHeard, primaryOf } from '../../engine/computes/policy.js';
-import { replaceFileNow } from '../../base/replace-file.js';
+import { removeFile } from '../../../base/absent-files.js';
+import { Cluster } from '../../records/cluster.js';
+import { ASK_TIMEOUT_MS, withNodes } from '../../connections/node-clients.js';
+import { storagePid } from '../../directory/running.js';
+import { DEFAULT_FAILOVER_TIMES, isHeard, primaryOf } from '../../../engine/computes/policy.js';
+import { replaceFileNow } from '../../../base/replace-file.js';
 import { ownDirectory } from './progress.js';
 
 const markOf = (root: string): string => path.join(ownDirectory(root), 'copied');

@@ -4,19 +4,15 @@
  */
 import { existsSync, readdirSync, rmSync } from 'node:fs';
 import path from 'node:path';
-import { clusterLayout } from '../../cluster/directory/layout.js';
-import {
-  assertEmpty,
-  isUnfinishedCluster,
-  removeUnfinishedCluster,
-} from '../../cluster/files/new-directory.js';
-import type { HostPart } from '../../cluster/hosts/join/token.js';
-import { readIfThere } from '../../base/absent-files.js';
-import { DbError } from '../../base/errors.js';
-import { replaceFileNow } from '../../base/replace-file.js';
-import { oneOf } from '../../base/rules.js';
-import { parseStored, withFields } from '../../base/stored-json.js';
-import { removeScratch } from '../first-start/scratch-directory.js';
+import { clusterLayout } from '../../directory/layout.js';
+import { assertEmpty, isUnfinishedCluster, removeUnfinishedCluster } from '../../files/new-directory.js';
+import type { HostPart } from '../join/token.js';
+import { readIfThere } from '../../../base/absent-files.js';
+import { DbError } from '../../../base/errors.js';
+import { replaceFileNow } from '../../../base/replace-file.js';
+import { oneOf } from '../../../base/rules.js';
+import { parseStored, withFields } from '../../../base/stored-json.js';
+import { removeScratch } from '../../create/scratch-directory.js';
 
 const OWN_DIRECTORY = 'serve';
 /** What an empty directory may have. It is often the root of a file system. */

@@ -6,7 +6,7 @@ import path from 'node:path';
 import { readJsonNow, removeFile } from '../../base/absent-files.js';
 import { replaceFileNow } from '../../base/replace-file.js';
 import { homeOfBranch, type ClusterLayout } from '../directory/layout.js';
-import type { VolumeInfo } from './manifest.js';
+import type { VolumeInfo } from '../records/manifest.js';
 
 type Settings = Readonly<Record<string, string>>;
 

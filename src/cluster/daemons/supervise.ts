@@ -4,19 +4,14 @@
  */
 import { mkdirSync } from 'node:fs';
 import { setImmediate } from 'node:timers/promises';
-import { endDaemon } from '../../cluster/daemons/daemon-process.js';
-import {
-  startCluster,
-  startCompute,
-  startStorageNode,
-  type StartOptions,
-} from '../../cluster/daemons/start.js';
-import { withCluster } from '../../cluster/operation/context.js';
-import { Cluster } from '../../cluster/records/cluster.js';
-import { branchLayouts, clusterLayout, type ClusterLayout } from '../../cluster/directory/layout.js';
-import { whileStartingHere } from '../../cluster/daemons/start-turn.js';
-import { computeDaemonName, isActive, pidFile, storageDaemonName } from '../../cluster/directory/running.js';
-import type { Say } from '../../cluster/operation/operation.js';
+import { endDaemon } from './daemon-process.js';
+import { startCluster, startCompute, startStorageNode, type StartOptions } from './start.js';
+import { withCluster } from '../operation/context.js';
+import { Cluster } from '../records/cluster.js';
+import { branchLayouts, clusterLayout, type ClusterLayout } from '../directory/layout.js';
+import { whileStartingHere } from './start-turn.js';
+import { computeDaemonName, isActive, pidFile, storageDaemonName } from '../directory/running.js';
+import type { Say } from '../operation/operation.js';
 import { DbError, ignoring, isDbError, withHint } from '../../base/errors.js';
 import { pause } from '../../base/timers.js';
 import { DEATHS_MAX, pauseSeconds, RECOVERED_MS } from '../../base/daemon/restart-policy.js';

@@ -2,16 +2,16 @@
 import { createHash } from 'node:crypto';
 import { lstatSync, mkdirSync, promises as fs, statSync, symlinkSync } from 'node:fs';
 import path from 'node:path';
-import { clusterLayout } from '../../cluster/directory/layout.js';
-import { makeDirectories } from '../../cluster/files/new-directory.js';
-import { realPath } from '../../cluster/directory/place.js';
-import { unlessAbsent } from '../../base/absent-files.js';
-import { runsHere } from '../../cluster/records/runs-here.js';
-import type { Say } from '../../cluster/operation/operation.js';
-import { Cluster } from '../../cluster/records/cluster.js';
-import { settleAsSameMember } from '../../cluster/files/new-place.js';
-import { START_MS } from './supervise.js';
-import { markIfCopied } from '../forming/copy.js';
+import { clusterLayout } from '../../directory/layout.js';
+import { makeDirectories } from '../../files/new-directory.js';
+import { realPath } from '../../directory/place.js';
+import { unlessAbsent } from '../../../base/absent-files.js';
+import { runsHere } from '../../records/runs-here.js';
+import type { Say } from '../../operation/operation.js';
+import { Cluster } from '../../records/cluster.js';
+import { settleAsSameMember } from '../../files/new-place.js';
+import { START_MS } from '../../daemons/supervise.js';
+import { markIfCopied } from './copy.js';
 
 const OPEN_TO_OTHERS = 0o077;
 

@@ -2,16 +2,16 @@
  * Keeps the storage node of a stopping host running while a primary of another host needs it for a clean stop. When all
  * hosts stop, they get their signals seconds apart, and the primary's host takes the longest.
  */
-import { withNodes } from '../../cluster/connections/node-clients.js';
-import { Cluster } from '../../cluster/records/cluster.js';
-import { Computes } from '../../cluster/status/all-computes.js';
-import type { Say } from '../../cluster/operation/operation.js';
-import type { StorageNeed } from '../../compute/control/status.js';
-import { DEFAULT_FAILOVER_TIMES, isHeard, mergeReports } from '../../engine/computes/policy.js';
-import { errorMessage, isDbError } from '../../base/errors.js';
-import { inParallel } from '../../base/time/in-parallel.js';
-import { untilStopped } from '../../base/time/waiting.js';
-import { pause } from '../../base/timers.js';
+import { withNodes } from '../../connections/node-clients.js';
+import { Cluster } from '../../records/cluster.js';
+import { Computes } from '../../status/all-computes.js';
+import type { Say } from '../../operation/operation.js';
+import type { StorageNeed } from '../../../compute/control/status.js';
+import { DEFAULT_FAILOVER_TIMES, isHeard, mergeReports } from '../../../engine/computes/policy.js';
+import { errorMessage, isDbError } from '../../../base/errors.js';
+import { inParallel } from '../../../base/time/in-parallel.js';
+import { untilStopped } from '../../../base/time/waiting.js';
+import { pause } from '../../../base/timers.js';
 
 /** How much later than this host the host of a primary with unlogged relations may get its signal. */
 const LATER_SIGNAL_MS = 10_000;

@@ -1,8 +1,8 @@
 /** The computes of main and of the branches that run on this host, with the heartbeats of those on other hosts. */
-import { Cluster } from '../../cluster/records/cluster.js';
-import { computePid } from '../../cluster/directory/running.js';
-import { Computes } from '../../cluster/status/all-computes.js';
-import { withNodes, type NodeClients } from '../../cluster/connections/node-clients.js';
+import { Cluster } from '../records/cluster.js';
+import { computePid } from '../directory/running.js';
+import { Computes } from '../status/all-computes.js';
+import { withNodes, type NodeClients } from '../connections/node-clients.js';
 import { mergeReports } from '../../engine/computes/policy.js';
 import type { KnownCompute } from '../../engine/computes/types.js';
 import { isDbError } from '../../base/errors.js';

@@ -6,25 +6,20 @@ import { X509Certificate } from 'node:crypto';
 import { EventEmitter } from 'node:events';
 import { existsSync, promises as fs } from 'node:fs';
 import path from 'node:path';
-import { Cluster } from '../../cluster/records/cluster.js';
-import { clusterLayout } from '../../cluster/directory/layout.js';
-import { sameMembers } from '../../cluster/records/members-document.js';
-import { changeDocument } from '../../cluster/connections/document.js';
-import { withNodes } from '../../cluster/connections/node-clients.js';
-import {
-  CertificateAuthority,
-  describeCertificate,
-  hostNames,
-  serves,
-} from '../../cluster/tls/certificates.js';
-import { sslFile } from '../../cluster/tls/ssl-file.js';
-import type { Say } from '../../cluster/operation/operation.js';
-import { chooseAccount, reachableBy } from '../../postgres/account.js';
-import { readIfThere } from '../../base/absent-files.js';
-import { DbError, isDbError } from '../../base/errors.js';
-import type { MembersDocument } from '../../engine/register/index.js';
-import { replaceFile } from '../../base/replace-file.js';
-import { HostComputes, servedHere } from './host-computes.js';
+import { Cluster } from '../../records/cluster.js';
+import { clusterLayout } from '../../directory/layout.js';
+import { sameMembers } from '../../records/members-document.js';
+import { changeDocument } from '../../connections/document.js';
+import { withNodes } from '../../connections/node-clients.js';
+import { CertificateAuthority, describeCertificate, hostNames, serves } from '../../tls/certificates.js';
+import { sslFile } from '../../tls/ssl-file.js';
+import type { Say } from '../../operation/operation.js';
+import { chooseAccount, reachableBy } from '../../../postgres/account.js';
+import { readIfThere } from '../../../base/absent-files.js';
+import { DbError, isDbError } from '../../../base/errors.js';
+import type { MembersDocument } from '../../../engine/register/index.js';
+import { replaceFile } from '../../../base/replace-file.js';
+import { HostComputes, servedHere } from '../../computes/host-computes.js';
 
 const RELOAD_MS = 30_000;
 

@@ -1,20 +1,20 @@
 /** Keeps this host in step with the cluster's record of what should run: its hosts and their branches. */
 import { setImmediate } from 'node:timers/promises';
-import { adoptBranch, announceHost } from '../../cluster/branches/branch-hosts.js';
-import { syncBranchesWith } from '../../cluster/branches/registry/hosts.js';
-import { BranchRegistry } from '../../cluster/branches/registry/registry.js';
-import { startCluster } from '../../cluster/daemons/start.js';
-import { stopCluster } from '../../cluster/daemons/stop.js';
-import { Cluster } from '../../cluster/records/cluster.js';
-import { storeKnownHosts } from '../../cluster/records/known-hosts.js';
-import { clusterLayout } from '../../cluster/directory/layout.js';
-import { computeDaemonName } from '../../cluster/directory/running.js';
-import { DocumentWatch } from '../../cluster/hosts/record/document-watch.js';
-import { hostsIn, isRemoved, ownHost, recordOwnHost } from '../../cluster/hosts/record/host-list.js';
-import type { Say } from '../../cluster/operation/operation.js';
-import { ignoring, isDbError, withHint } from '../../base/errors.js';
-import type { MembersDocument } from '../../engine/register/index.js';
-import { recordWanted, wantedIn } from '../../base/daemon/wanted-file.js';
+import { adoptBranch, announceHost } from '../../branches/branch-hosts.js';
+import { syncBranchesWith } from '../../branches/registry/hosts.js';
+import { BranchRegistry } from '../../branches/registry/registry.js';
+import { startCluster } from '../../daemons/start.js';
+import { stopCluster } from '../../daemons/stop.js';
+import { Cluster } from '../../records/cluster.js';
+import { storeKnownHosts } from '../../records/known-hosts.js';
+import { clusterLayout } from '../../directory/layout.js';
+import { computeDaemonName } from '../../directory/running.js';
+import { DocumentWatch } from './document-watch.js';
+import { hostsIn, isRemoved, ownHost, recordOwnHost } from './host-list.js';
+import type { Say } from '../../operation/operation.js';
+import { ignoring, isDbError, withHint } from '../../../base/errors.js';
+import type { MembersDocument } from '../../../engine/register/index.js';
+import { recordWanted, wantedIn } from '../../../base/daemon/wanted-file.js';
 
 /** A command that could not announce its change does not tell this process, so it also looks without a cause. */
 const AGAIN_MS = 60_000;
