@@ -152,7 +152,7 @@ export class HostServers {
     const { address, calls } = this.here;
     this.joined = new JoinedCluster(this.directory('readers'), DAEMON_MS);
     const place = { network: { listen: address, advertise: address }, ownNode: undefined };
-    await makeJoinedDirectory(this.joined.layout, invitation, place, { progress: () => undefined });
+    await makeJoinedDirectory(this.joined.layout.root, invitation, place, { progress: () => undefined });
     return calls.offer(new ComputesWithCopies(this.here, this.joined));
   }
 

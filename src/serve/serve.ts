@@ -1,30 +1,20 @@
 /** The life of a host under `aurora serve`: it gets its cluster, starts, keeps its daemons running, and stops. */
 import { once } from 'node:events';
 import { spawnForCommands } from '../cluster/daemons/daemon-process.js';
-import { clusterLayout } from '../cluster/directory/layout.js';
-import { whileServing } from '../cluster/directory/lock.js';
-import { assertOwner } from '../cluster/directory/owner.js';
-import { makeDirectories } from '../cluster/files/new-directory.js';
-import { isActive } from '../cluster/directory/running.js';
 import { isRemoved } from '../cluster/hosts/record/host-list.js';
 import { ClusterManager } from '../cluster/manager/manager.js';
 import { isRestartOn } from '../base/daemon/restart-policy.js';
 import { finishJoin, unfinishedJoin } from './forming/finish-join.js';
 import { Forming } from './forming/form.js';
 import { Peers } from './forming/peers.js';
-import {
-  assertUsable,
-  clearUnfinished,
-  leaveIfEmpty,
-  ownDirectory,
-} from '../cluster/hosts/serving/progress.js';
+import { clearUnfinished, whileServed } from '../cluster/hosts/serving/progress.js';
 import { runApi } from './host/api.js';
 import { GatewayProcess } from './host/gateway.js';
 import { LogCopier } from './host/logs.js';
 import { serveProbes } from './host/probes.js';
 import { shutDown } from './host/shut-down.js';
 import { wantedNetwork } from './host/network.js';
-import { daemonsOf, Supervisor } from '../cluster/daemons/supervise.js';
+import { daemonsDown, Supervisor } from '../cluster/daemons/supervise.js';
 import { Systemd } from './host/systemd.js';
 import { restoreModes, settleDirectory } from '../cluster/hosts/serving/volume.js';
 import { withHint } from '../base/errors.js';
@@ -61,10 +51,7 @@ export class Host {
   /** Returns after stop(), when all daemons have ended. Throws what has ended the host otherwise. */
   async run(): Promise<void> {
     const { root, listen, httpPort } = this.settings;
-    assertUsable(root);
-    assertOwner(clusterLayout(root));
-    makeDirectories(ownDirectory(root), 0o700);
-    await whileServing(clusterLayout(root), ownDirectory(root), async () => {
+    await whileServed(root, async () => {
       const closers: (() => void)[] = [];
       try {
         const probed = { problems: () => this.problems(), gateway: () => this.gateway?.http ?? null };
@@ -76,7 +63,6 @@ export class Host {
         for (const close of closers) close();
       }
     });
-    leaveIfEmpty(root);
     if (this.failure) throw this.failure.error;
     this.output.say('stopped');
   }
@@ -135,12 +121,12 @@ export class Host {
 
   private async runDaemons(self: string | null): Promise<void> {
     const { settings, output, gateway } = this;
-    exitWithCluster(clusterLayout(settings.root).root, output.say);
+    exitWithCluster(settings.root, output.say);
     const logs = new LogCopier(settings.root, output);
     await logs.begin();
     let endSpawning = (): void => undefined;
     try {
-      endSpawning = await spawnForCommands(clusterLayout(settings.root).run);
+      endSpawning = await spawnForCommands(settings.root);
       await this.start(self);
       if (!this.stopping.signal.aborted) await once(this.stopping.signal, 'abort');
     } catch (error) {
@@ -219,12 +205,10 @@ export class Host {
   private problems(): string[] {
     if (this.stopping.signal.aborted) return ['this host is stopping'];
     if (this.obstacle !== null) return [this.obstacle];
-    const layout = clusterLayout(this.settings.root);
-    if (isRemoved(layout.root)) return [REMOVED];
-    const daemons = daemonsOf(layout);
-    if (daemons.length === 0)
+    if (isRemoved(this.settings.root)) return [REMOVED];
+    const down = daemonsDown(this.settings.root);
+    if (down === null)
       return ['this host has no storage node and no compute; to let it join again, empty its directory'];
-    const down = daemons.filter((name) => !isActive(layout.run, name));
     return [
       ...down.map((name) => `${name} is not running`),
       ...(this.upkeep.hasFollowedRecord

@@ -1,8 +1,7 @@
 /** The commands on API keys, which act on all hosts of the cluster. Each throws CLUSTER_MISSING. */
 import { existsSync } from 'node:fs';
 import { homeOf } from '../../cluster/branches/registry/branch-directory.js';
-import { Cluster } from '../../cluster/records/cluster.js';
-import { knownHosts } from '../../cluster/records/known-hosts.js';
+import { describeHost } from '../../cluster/hosts/record/host-list.js';
 import { isDbError, reworded, type DbError } from '../../base/errors.js';
 import type { MembersDocument } from '../../engine/register/index.js';
 import { apiDatabaseFile, openApiDatabase } from './database.js';
@@ -75,10 +74,6 @@ async function withKeys<T>(
 }
 
 function isAlone(home: string): boolean {
-  return Cluster.use(
-    home,
-    ({ layout, manifest }) =>
-      manifest.storageNodes.every(({ dir }) => dir !== '') &&
-      knownHosts(layout).filter(({ state }) => state === 'member').length <= 1,
-  );
+  const { hasOthers, hosts } = describeHost(home);
+  return !hasOthers && hosts.filter(({ state }) => state === 'member').length <= 1;
 }

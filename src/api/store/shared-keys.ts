@@ -3,9 +3,12 @@
  * api.db is this host's copy. A key that was in the document and no longer is has been revoked.
  */
 import type Database from 'better-sqlite3';
-import { whileNaming } from '../../cluster/directory/lock.js';
-import { sameMembers } from '../../cluster/records/members-document.js';
-import { changeDocument, listIn, readDocument, withDocument } from '../../cluster/connections/document.js';
+import {
+  amendDocument,
+  listIn,
+  readDocument,
+  withDocumentAlone,
+} from '../../cluster/connections/document.js';
 import type { MembersDocument } from '../../engine/register/index.js';
 
 interface SharedKey {
@@ -45,20 +48,15 @@ export async function syncKeys(
 ): Promise<void> {
   if (seen !== undefined && isCurrent(ownKeys(db), keysIn(seen))) return;
   // Without the lock, a document that was read before a key's creation would revoke it.
-  await withDocument(home, (access) =>
-    whileNaming(access.layout, async () => {
-      const { isOnNodes, document } = await readDocument(access);
-      if (!isOnNodes) return;
-      takeOver(db, keysIn(document));
-      const own = ownKeys(db);
-      if (isCurrent(own, keysIn(document))) return;
-      const changed = await changeDocument(access, (now) => {
-        const apiKeys = merged(own, keysIn(now));
-        return { ...sameMembers(access.layout, access.record, now), apiKeys } as MembersDocument;
-      });
-      if (changed.isOnNodes) takeOver(db, keysIn(changed.document));
-    }),
-  );
+  await withDocumentAlone(home, async (access) => {
+    const { isOnNodes, document } = await readDocument(access);
+    if (!isOnNodes) return;
+    takeOver(db, keysIn(document));
+    const own = ownKeys(db);
+    if (isCurrent(own, keysIn(document))) return;
+    const changed = await amendDocument(access, (now) => ({ apiKeys: merged(own, keysIn(now)) }));
+    if (changed.isOnNodes) takeOver(db, keysIn(changed.document));
+  });
 }
 
 function isCurrent(own: readonly OwnKey[], listed: readonly SharedKey[]): boolean {

@@ -1,5 +1,6 @@
 /** The computes of main and of the branches that run on this host, with the heartbeats of those on other hosts. */
 import { Cluster } from '../records/cluster.js';
+import { runsHere } from '../records/runs-here.js';
 import { computePid } from '../directory/running.js';
 import { Computes } from '../status/all-computes.js';
 import { withNodes, type NodeClients } from '../connections/node-clients.js';
@@ -7,26 +8,28 @@ import { mergeReports } from '../../engine/computes/policy.js';
 import type { KnownCompute } from '../../engine/computes/types.js';
 import { isDbError } from '../../base/errors.js';
 import { quorumOf } from '../../engine/quorum/index.js';
+import { wakeComputes } from './sleep.js';
 
 const ASK_MS = 3000;
 
 /** Main or a branch. */
 export interface HostedBranch {
   readonly root: string;
-  /** For messages: `main`, or `branch "dev"`. */
-  readonly title: string;
+  /** Null for main. */
+  readonly name: string | null;
 }
 
-/** Lists those that have a compute running or asleep on this host, main first. */
-export function servedHere(home: string): HostedBranch[] {
+/** Lists main, and then the branches that can have a server on this host. */
+export function hostedBranches(home: string): HostedBranch[] {
   const branches = Cluster.use(home, ({ manifest }) => manifest.cluster.branches);
-  const all = [
-    { root: home, title: 'main' },
-    ...branches.map(({ root, name }) => ({ root, title: `branch "${name}"` })),
-  ];
-  return all.filter(({ root }) => {
+  return [{ root: home, name: null }, ...branches];
+}
+
+/** Lists those that have a compute running or asleep. */
+export function servedHere(home: string): HostedBranch[] {
+  return hostedBranches(home).filter(({ root }) => {
     try {
-      return Cluster.use(root, (cluster) => runningHere(cluster).length > 0);
+      return runsHere(root);
     } catch (err) {
       if (isDbError(err, 'CLUSTER_MISSING')) return false; // the branch has just been deleted
       throw err;
@@ -34,21 +37,18 @@ export function servedHere(home: string): HostedBranch[] {
   });
 }
 
-function runningHere({ layout, manifest }: Cluster): string[] {
-  return manifest.computes.map(({ name }) => name).filter((name) => computePid(layout, name) !== null);
-}
-
 export class HostComputes {
-  readonly computes: Computes;
+  private readonly computes: Computes;
   /** The computes of this host that are running or asleep. */
   readonly own: readonly string[];
 
   private constructor(
-    readonly cluster: Cluster,
-    readonly nodes: NodeClients,
+    private readonly cluster: Cluster,
+    nodes: NodeClients,
   ) {
     this.computes = new Computes(cluster, nodes);
-    this.own = runningHere(cluster);
+    const { layout, manifest } = cluster;
+    this.own = manifest.computes.map(({ name }) => name).filter((name) => computePid(layout, name) !== null);
   }
 
   static use<T>(root: string, work: (host: HostComputes) => Promise<T>): Promise<T> {
@@ -67,6 +67,21 @@ export class HostComputes {
   /** Throws the compute's error, and NET_*. */
   ask<T>(name: string, method: 'GET' | 'POST', path: string, timeoutMs = ASK_MS): Promise<T> {
     return this.computes.ask<T>({ name, isHere: this.own.includes(name) }, method, path, timeoutMs);
+  }
+
+  /**
+   * Wakes a sleeping primary of this host if another host has a replica, because the clients of other gateways could not
+   * wake it once this host has stopped. Returns whether it did.
+   */
+  async wakePrimary(): Promise<boolean> {
+    const { cluster, computes } = this;
+    const all = await computes.list();
+    const primary = all.find(({ role, isHere }) => role === 'primary' && isHere);
+    if (!primary || !computes.isPrimaryAsleep) return false;
+    const others = [...all, ...computes.lost(all)].filter(({ isHere }) => !isHere);
+    const hasWoken = await wakeComputes(cluster, computes, others);
+    if (hasWoken) await wakeComputes(cluster, computes, [primary]);
+    return hasWoken;
   }
 
   /** Whether a compute could continue to follow the server that the cluster follows. */

@@ -18,10 +18,11 @@ import type { NodeStatus } from '../../net/node-status.js';
 import type { StorageClient } from '../../net/storage-client.js';
 import { Cluster } from '../records/cluster.js';
 import type { ClusterLayout } from '../directory/layout.js';
+import { whileNaming } from '../directory/lock.js';
 import type { VolumeRecord } from '../records/volume-record.js';
 import { wayOutWithoutQuorum } from './lost-nodes.js';
 import { ASK_TIMEOUT_MS, withNodes, type NodeAnswer, type NodeClients } from './node-clients.js';
-import { adoptDocument, homeOf } from '../records/members-document.js';
+import { adoptDocument, homeOf, sameMembers } from '../records/members-document.js';
 
 const ATTEMPTS = 10;
 /** The longest pause after the first attempt. The limit grows by this much with each further attempt. */
@@ -61,6 +62,17 @@ export function changeDocument(access: DocumentAccess, apply: Apply): Promise<Ke
   return run(access, apply);
 }
 
+/** As changeDocument(), for fields that are not about the members. `amend` returns those that change; null: none. */
+export function amendDocument(
+  access: DocumentAccess,
+  amend: (now: MembersDocument | null) => object | null,
+): Promise<Kept> {
+  return run(access, (now) => {
+    const fields = amend(now);
+    return fields && { ...sameMembers(access.layout, access.record, now), ...fields };
+  });
+}
+
 /** Runs `work` with the document of the cluster in `home`, which all its hosts share. Does nothing without a network. */
 export async function withDocument(
   home: string,
@@ -73,6 +85,14 @@ export async function withDocument(
       work({ layout, record, nodes }),
     );
   });
+}
+
+/** As withDocument(), while no other process of this host copies names from or to the document. Throws CLUSTER_BUSY. */
+export function withDocumentAlone(
+  home: string,
+  work: (access: DocumentAccess) => Promise<void>,
+): Promise<void> {
+  return withDocument(home, (access) => whileNaming(access.layout, () => work(access)));
 }
 
 /** Returns a list that commands keep in the document, whose entries all have the text `key`. Throws DOCUMENT_UNREADABLE. */

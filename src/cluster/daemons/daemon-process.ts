@@ -217,8 +217,8 @@ interface StartRequest {
 }
 
 /** Makes this process spawn the daemons that any command starts in the cluster. Returns the function that ends that. */
-export function spawnForCommands(runDir: string): Promise<() => void> {
-  return answerStarts(runDir, startHere);
+export function spawnForCommands(root: string): Promise<() => void> {
+  return answerStarts(clusterLayout(root).run, startHere);
 }
 
 /** The command's variables that are meant for a daemon, such as AURORA_LOG_LEVEL. */

@@ -147,8 +147,15 @@ function startsWithCluster(branch: ClusterLayout): boolean {
   return inDirectory(branch, ({ manifest }) => manifest.volume.autostart !== undefined) ?? false;
 }
 
+/** Lists the daemons of the cluster's own directory that do not run; null if it has none at all. */
+export function daemonsDown(root: string): string[] | null {
+  const layout = clusterLayout(root);
+  const daemons = daemonsOf(layout);
+  return daemons.length === 0 ? null : daemons.filter((name) => !isActive(layout.run, name));
+}
+
 /** The daemons that a start of this directory starts. */
-export function daemonsOf(layout: ClusterLayout): string[] {
+function daemonsOf(layout: ClusterLayout): string[] {
   const names = inDirectory(layout, ({ manifest: { stored, computes } }) => {
     const members = stored.membership.members.map(({ id }) => id);
     const nodes = stored.storageNodes.filter(({ id, dir }) => dir !== '' && members.includes(id));

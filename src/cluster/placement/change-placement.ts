@@ -6,9 +6,8 @@ import { DbError } from '../../base/errors.js';
 import { parsePlacement, type Placement } from '../../engine/placement/placement.js';
 import { newestPlacement } from '../../engine/register/index.js';
 import { Cluster } from '../records/cluster.js';
-import { sameMembers } from '../records/members-document.js';
 import { ASK_TIMEOUT_MS, withNodes, type NodeClients } from '../connections/node-clients.js';
-import { changeDocument, readDocument, type DocumentAccess } from '../connections/document.js';
+import { amendDocument, readDocument, type DocumentAccess } from '../connections/document.js';
 
 /**
  * Returns the next placement, whose version is ignored, or null to leave it as it is. `now` is null if the cluster
@@ -61,14 +60,12 @@ export async function changePlacementWith(
   access: DocumentAccess,
   change: PlacementChange,
 ): Promise<Placement | null> {
-  const { layout, record, nodes } = access;
+  const { nodes } = access;
   const known = await announcedPlacement(nodes);
-  const { isOnNodes, document } = await changeDocument(access, (now) => {
+  const { isOnNodes, document } = await amendDocument(access, (now) => {
     const before = newestPlacement(now, known);
     const next = change(before);
-    if (next === null) return null;
-    const placement = parsePlacement({ ...next, version: (before?.version ?? 0) + 1 });
-    return { ...sameMembers(layout, record, now), placement };
+    return next && { placement: parsePlacement({ ...next, version: (before?.version ?? 0) + 1 }) };
   });
   if (!isOnNodes)
     throw new DbError(

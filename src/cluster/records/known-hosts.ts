@@ -34,10 +34,3 @@ export function storeKnownHosts(layout: ClusterLayout, hosts: readonly RecordedH
   if (text !== (readIfThere(fileOf(layout)) ?? '[]'))
     replaceFileNow(fileOf(layout), text, { isShared: true });
 }
-
-/** The peers of `aurora serve` that were removed from the cluster, and so need not be waited for. */
-export function removedPeers(layout: ClusterLayout): string[] {
-  return knownHosts(layout).flatMap(({ state, peer }) =>
-    state === 'removed' && peer !== undefined ? peer : [],
-  );
-}

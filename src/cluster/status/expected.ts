@@ -7,7 +7,7 @@ import { readIfThere } from '../../base/absent-files.js';
 import { replaceFileNow } from '../../base/replace-file.js';
 import { wantedIn } from '../../base/daemon/wanted-file.js';
 import { Cluster } from '../records/cluster.js';
-import { removedPeers } from '../records/known-hosts.js';
+import { knownHosts } from '../records/known-hosts.js';
 import { clusterLayout, type ClusterLayout } from '../directory/layout.js';
 import { isActive } from '../directory/running.js';
 
@@ -27,9 +27,15 @@ function readExpected(layout: ClusterLayout): Expected {
   return { ...NOTHING_EXPECTED, ...(JSON.parse(readIfThere(fileOf(layout)) ?? '{}') as Partial<Expected>) };
 }
 
-export function writeExpected(layout: ClusterLayout, expected: Expected): void {
-  const text = JSON.stringify(expected);
-  if (readIfThere(fileOf(layout)) !== text) replaceFileNow(fileOf(layout), text);
+export function writeExpected(root: string, expected: Expected): void {
+  const [file, text] = [fileOf(clusterLayout(root)), JSON.stringify(expected)];
+  if (readIfThere(file) !== text) replaceFileNow(file, text);
+}
+
+/** Leaves out the peers that were removed from the cluster, and so need not be waited for. */
+export function expectedPeers(root: string, peers: readonly string[]): string[] {
+  const removed = knownHosts(clusterLayout(root)).filter(({ state }) => state === 'removed');
+  return peers.filter((name) => !removed.some(({ peer }) => peer === name));
 }
 
 /** `nodes`: the fields of StorageNodeReport that matter here. */
@@ -38,8 +44,7 @@ export function shortfallsOf(
   nodes: readonly { readonly id: string; readonly member: string }[],
 ): string[] {
   const { peers, isServed, pendingBackups } = readExpected(layout);
-  const removed = removedPeers(layout);
-  const hosts = peers.filter((peer) => !removed.includes(peer)).length;
+  const hosts = expectedPeers(layout.root, peers).length;
   const members = nodes.filter(({ member }) => member !== 'leaving');
   const joining = members.filter(({ member }) => member === 'joining');
   return [

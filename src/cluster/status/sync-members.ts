@@ -3,7 +3,7 @@
  * changed them.
  */
 import { DbError } from '../../base/errors.js';
-import { parseConfiguration } from '../../engine/quorum/index.js';
+import { parseConfiguration, type Configuration } from '../../engine/quorum/index.js';
 import { isDiskFull } from '../../base/sqlite.js';
 import type { NodeStatus } from '../../net/node-status.js';
 import type { Cluster } from '../records/cluster.js';
@@ -11,6 +11,22 @@ import type { ClusterLayout } from '../directory/layout.js';
 import { adoptDocument } from '../records/members-document.js';
 import type { VolumeRecord } from '../records/volume-record.js';
 import { ASK_TIMEOUT_MS, type NodeAnswer, type NodeClients } from '../connections/node-clients.js';
+
+/** The members, as a storage node or a host's directory records them. */
+export interface KnownMembers {
+  readonly configuration: Configuration;
+  readonly settled: number;
+  readonly retired: readonly string[];
+}
+
+/** Updates the record, if these members are newer. */
+export function adoptMembers(layout: ClusterLayout, record: VolumeRecord, known: KnownMembers): void {
+  const { generation, replacing = {} } = record.membership;
+  if (known.configuration.generation <= generation) return;
+  const configuration = parseConfiguration(known.configuration);
+  adoptDocument(layout, record, { configuration, retired: known.retired, replacing, homes: {} });
+  record.setSettled(Math.min(known.settled, configuration.generation));
+}
 
 /**
  * Updates the record from the nodes' statuses. Returns true if it has changed, and so may list nodes that
@@ -24,17 +40,9 @@ export function takeOverMembers(
   const before = record.membership.generation;
   for (const { value } of answers) {
     const { configuration = null, settled = 0 } = value?.membership ?? {};
-    const { replacing = {} } = record.membership;
     try {
       if (value?.placementVersion) record.markSpread();
-      if (!configuration || configuration.generation <= record.membership.generation) continue;
-      adoptDocument(layout, record, {
-        configuration: parseConfiguration(configuration),
-        retired: [],
-        replacing,
-        homes: {},
-      });
-      record.setSettled(Math.min(settled, configuration.generation));
+      if (configuration) adoptMembers(layout, record, { configuration, settled, retired: [] });
     } catch (cause) {
       if (!isDiskFull(cause)) throw cause;
       throw new DbError(

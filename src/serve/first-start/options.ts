@@ -1,11 +1,11 @@
 /** Translates the settings for a new cluster, which are those of PostgreSQL's container image, into options of its creation. */
 import type { CreateOptions } from '../../cluster/create/create.js';
-import { Cluster } from '../../cluster/records/cluster.js';
 import { DbError } from '../../base/errors.js';
 import { majorOf } from '../../engine/majors.js';
 import type { Say } from '../output.js';
 import type { ServeSettings } from '../settings.js';
 import { initdbOption, withUtf8 } from '../../cluster/create/utf8.js';
+import { describeHost } from '../../cluster/hosts/record/host-list.js';
 import { runScripts, scriptsIn } from './scripts.js';
 
 const INITDB_DATABASES = ['postgres', 'template0', 'template1'];
@@ -59,7 +59,7 @@ export function warnOfOtherVersion(
   { root, creation }: Pick<ServeSettings, 'root' | 'creation'>,
   say: Say,
 ): void {
-  const { postgresMajor } = Cluster.use(root, ({ manifest }) => majorOf(manifest.volume));
+  const { postgresMajor } = majorOf(describeHost(root));
   if ((creation.postgresMajor ?? postgresMajor) !== postgresMajor)
     say(
       `warning: --pg-version is only for a new cluster; this one stays on PostgreSQL ${postgresMajor} until "aurora upgrade"`,

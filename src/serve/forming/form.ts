@@ -1,19 +1,12 @@
 /** Gives this host a cluster's directory that may be started: it makes a cluster, joins one, or waits until it can. */
 import { createCluster } from '../../cluster/create/create.js';
-import { Cluster } from '../../cluster/records/cluster.js';
-import { storeKnownHosts } from '../../cluster/records/known-hosts.js';
-import { clusterLayout } from '../../cluster/directory/layout.js';
-import { adoptDocument } from '../../cluster/records/members-document.js';
 import { makeJoinedDirectory } from '../../cluster/hosts/join/join.js';
 import { ownShare } from '../../cluster/hosts/join/restore-share.js';
 import type { Invitation } from '../../cluster/hosts/join/token.js';
-import { hostsIn, isRemoved, syncHosts } from '../../cluster/hosts/record/host-list.js';
+import { isRemoved, syncHosts } from '../../cluster/hosts/record/host-list.js';
 import type { Network } from '../../cluster/network.js';
 import { DbError, fallBackTo, isDbError } from '../../base/errors.js';
-import { parseConfiguration, quorumOf } from '../../engine/quorum/index.js';
-import { parseDocument } from '../../engine/register/index.js';
 import { untilStopped } from '../../base/time/waiting.js';
-import { Identity } from '../../storage/identity.js';
 import { firstStartOptions } from '../first-start/options.js';
 import { restoreAtFirstStart } from '../first-start/restore.js';
 import { newScratchName, withScratch } from '../../cluster/create/scratch-directory.js';
@@ -23,8 +16,9 @@ import { assertNoBackups } from '../upkeep/backups.js';
 import { computeName, DEFAULT_PORT, ownNetwork, type ServeSettings } from '../settings.js';
 import { absentVoters, forgetCopy, isMarkedCopy } from '../../cluster/hosts/serving/copy.js';
 import { decide, obstacleOfCopy, selfIn, type PeerAnswer, type PeerReport } from './decide.js';
-import type { PeerMembers, Peers } from './peers.js';
+import type { Peers } from './peers.js';
 import { BESIDE_CLUSTER, recordProgress } from '../../cluster/hosts/serving/progress.js';
+import { adoptFromOwnNodes, adoptFromPeer } from '../../cluster/hosts/serving/catch-up.js';
 
 const ROUND_MS = 500;
 /** An election does not wait for a slow node. The others may also wait for this host, if it had the primary. */
@@ -56,10 +50,7 @@ export class Forming {
   async run(): Promise<void> {
     const { settings, peers, hasCluster, say, onWait, stop } = this.options;
     if (hasCluster && isRemoved(settings.root)) return;
-    if (peers && hasCluster) {
-      adoptFromOwnNodes(settings.root);
-      adoptHostsIfAlone(settings.root);
-    }
+    if (peers && hasCluster) adoptFromOwnNodes(settings.root);
     const sayOnce = withoutRepeats(say);
     for (let outcome = await this.round(); outcome !== 'formed'; outcome = await this.round()) {
       stop.throwIfAborted();
@@ -186,7 +177,7 @@ export class Forming {
     say(`joining the cluster as ${network.advertise}`);
     recordProgress(root, { step: 'building' });
     const options = { beside: BESIDE_CLUSTER, progress: say };
-    await makeJoinedDirectory(clusterLayout(root), invitation, { network, ownNode: undefined }, options);
+    await makeJoinedDirectory(root, invitation, { network, ownNode: undefined }, options);
     const { parts, name } = invitation;
     recordProgress(root, { step: 'joining', parts, name: name ?? computeName(settings, network) });
     return 'formed';
@@ -196,47 +187,10 @@ export class Forming {
     const { settings, say, stop } = this.options;
     const members = await orProblem(peers.askMembers(peer, stop));
     if (typeof members === 'string') return { reason: `${peer} ${members}` };
-    adopt(settings.root, members);
+    adoptFromPeer(settings.root, members);
     say(`${peer} knows newer members: generation ${members.configuration.generation}`);
     return { reason: null };
   }
-}
-
-/**
- * Hosts that join change the members on the storage nodes, and this directory learns of it only from a later command.
- * Until then the host would take itself for the only voter, and wait for peers that may not run `aurora serve` yet.
- */
-function adoptFromOwnNodes(root: string): void {
-  for (const { dir } of Cluster.use(root, ({ manifest }) => manifest.stored.storageNodes)) {
-    const known = dir === '' ? undefined : Identity.membershipIn(dir);
-    if (known) adopt(root, { ...known, retired: [] });
-  }
-}
-
-/**
- * A host may stop before it has copied the newest list of hosts, and would then wait for a peer that was removed. If it has
- * all voters, what they have all accepted is the cluster's document.
- */
-function adoptHostsIfAlone(root: string): void {
-  Cluster.use(root, ({ layout, manifest: { cluster } }) => {
-    const { configuration, storageNodes } = cluster.firstVolume;
-    const [text, ...others] = quorumOf(configuration).voters.map((voter) => {
-      const dir = storageNodes.find(({ id }) => id === voter)?.dir;
-      return dir ? Identity.documentIn(dir) : undefined;
-    });
-    if (text !== undefined && others.every((other) => other === text))
-      storeKnownHosts(layout, hostsIn(parseDocument(text)));
-  });
-}
-
-function adopt(root: string, { settled, retired, ...members }: PeerMembers): void {
-  const configuration = parseConfiguration(members.configuration);
-  Cluster.use(root, ({ layout, manifest: { stored } }) => {
-    const { generation, replacing = {} } = stored.membership;
-    if (configuration.generation <= generation) return;
-    adoptDocument(layout, stored, { configuration, retired, replacing, homes: {} });
-    stored.setSettled(Math.min(settled, configuration.generation));
-  });
 }
 
 async function orProblem<T extends object>(answer: Promise<T>): Promise<T | string> {

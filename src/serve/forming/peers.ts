@@ -1,16 +1,13 @@
 /** This host among its peers: it tells them what it holds, asks them the same, and admits them to its cluster. */
 import { randomUUID } from 'node:crypto';
-import { Cluster } from '../../cluster/records/cluster.js';
 import type { Network } from '../../cluster/network.js';
-import { addressOfHost, knownHosts, removedPeers } from '../../cluster/records/known-hosts.js';
-import { clusterLayout } from '../../cluster/directory/layout.js';
+import { addressOfHost } from '../../cluster/records/known-hosts.js';
 import { makeInvitation } from '../../cluster/hosts/join/invite.js';
-import { HOST_PARTS, type Invitation } from '../../cluster/hosts/join/token.js';
-import { syncHosts } from '../../cluster/hosts/record/host-list.js';
-import { readRoster } from '../../compute/failover/roster.js';
+import type { Invitation } from '../../cluster/hosts/join/token.js';
+import { describeHost, syncHosts } from '../../cluster/hosts/record/host-list.js';
 import { jsonOrNull } from '../../base/absent-files.js';
 import { DbError, ignoring, isDbError } from '../../base/errors.js';
-import { quorumOf, type Configuration } from '../../engine/quorum/index.js';
+import { quorumOf } from '../../engine/quorum/index.js';
 import { addressText } from '../../net/routes.js';
 import { endpointOf } from '../../storage/config.js';
 import type { PeerSettings } from '../settings.js';
@@ -18,19 +15,14 @@ import { isMarkedCopy } from '../../cluster/hosts/serving/copy.js';
 import { obstacleOfJoin, type Applicant, type Holding, type PeerAnswer, type PeerReport } from './decide.js';
 import { isOtherSecret, PeerLink } from './peer-link.js';
 import { readProgress } from '../../cluster/hosts/serving/progress.js';
+import { expectedPeers } from '../../cluster/status/expected.js';
+import type { KnownMembers } from '../../cluster/status/sync-members.js';
 
 /** A member usually starts after the first round, which a lost peer should not hold up for long. */
 const FIRST_REPORT_MS = 2000;
 const REPORT_MS = 8000;
 /** The peer first asks its storage nodes, some of which may be silent. */
 const INVITATION_MS = 20_000;
-
-/** The members, as a peer's directory records them. */
-export interface PeerMembers {
-  readonly configuration: Configuration;
-  readonly settled: number;
-  readonly retired: readonly string[];
-}
 
 export class Peers {
   /** Until this host may start, and has. */
@@ -75,7 +67,7 @@ export class Peers {
   askAll(stop: AbortSignal): Promise<PeerAnswer[]> {
     const timeoutMs = this.rounds++ === 0 ? FIRST_REPORT_MS : REPORT_MS;
     return Promise.all(
-      this.expected.map(async (peer): Promise<PeerAnswer> => {
+      expectedPeers(this.root, this.names).map(async (peer): Promise<PeerAnswer> => {
         try {
           return {
             peer,
@@ -89,13 +81,8 @@ export class Peers {
     );
   }
 
-  private get expected(): string[] {
-    const removed = removedPeers(clusterLayout(this.root));
-    return this.names.filter((name) => !removed.includes(name));
-  }
-
   /** Throws NET_CONNECT. */
-  askMembers(peer: string, stop: AbortSignal): Promise<PeerMembers> {
+  askMembers(peer: string, stop: AbortSignal): Promise<KnownMembers> {
     return this.link.ask(endpointOf(peer)!, '/members', REPORT_MS, stop);
   }
 
@@ -120,30 +107,25 @@ export class Peers {
     const { root } = this;
     if (path === '/report') return this.report;
     if (this.holds !== 'cluster') throw new DbError('CLUSTER_MISSING', 'it has no cluster');
-    if (path === '/members')
-      return Cluster.use(root, ({ manifest: { stored } }): PeerMembers => {
-        const { settled, retired } = stored.membership;
-        return { configuration: stored.configuration, settled, retired };
-      });
+    if (path === '/members') return describeHost(root).members;
     if (path !== '/invitation') return undefined;
     await this.assertAdmitted(query);
-    const former = Cluster.use(root, ({ manifest }) => readRoster(manifest.volume.socketDir)).find(
-      ({ host, port }) => host === query.get('host') && String(port) === query.get('port'),
-    );
-    return makeInvitation({ root, parts: HOST_PARTS, name: former?.name ?? null });
+    return makeInvitation({ root, formerAt: `${query.get('host')}:${query.get('port')}` });
   }
 
   /** Throws CLUSTER_NOT_ADMITTED. */
   private async assertAdmitted(query: URLSearchParams): Promise<void> {
-    const { root, expected } = this;
+    const { root } = this;
+    const expected = expectedPeers(root, this.names);
     const applicant = jsonOrNull<Applicant>(query.get('as'));
     if (!applicant)
       throw new DbError('CLUSTER_NOT_ADMITTED', 'the request does not say which host is asking');
     // A host that has lost its volume may be needed for the quorum.
     await syncHosts(root).catch(ignoring('DOCUMENT_TOO_FEW'));
-    const hosts = new Map(knownHosts(clusterLayout(root)).map(({ address, state }) => [address, state]));
+    const known = describeHost(root);
+    const hosts = new Map(known.hosts.map(({ address, state }) => [address, state]));
     // The list of a cluster that release 0.7 has formed lacks its hosts.
-    const { members } = Cluster.use(root, ({ manifest }) => manifest.stored.configuration);
+    const { members } = known.members.configuration;
     const hasNode = members.some((member) => [member.host, addressText(member)].includes(applicant.address));
     if (hasNode && !hosts.has(applicant.address)) hosts.set(applicant.address, 'member');
     const obstacle = obstacleOfJoin(applicant, expected, hosts);
@@ -152,18 +134,15 @@ export class Peers {
 }
 
 function holdingOf(root: string, isWaiting: boolean): Holding {
-  return Cluster.use(root, ({ manifest: { stored } }) => {
-    const { voters, electQuorum, generation } = quorumOf(stored.configuration);
-    const own = stored.storageNodes.filter(({ id, dir }) => dir !== '' && voters.includes(id));
-    const isSelfSufficient = own.length >= electQuorum;
-    return {
-      kind: 'cluster',
-      id: stored.volumeId,
-      generation,
-      isSelfSufficient,
-      isCopy: isMarkedCopy(root),
-      isJoining: readProgress(root)?.step === 'joining',
-      isWaiting,
-    };
-  });
+  const { clusterId, members, ownMembers } = describeHost(root);
+  const { voters, electQuorum, generation } = quorumOf(members.configuration);
+  return {
+    kind: 'cluster',
+    id: clusterId,
+    generation,
+    isSelfSufficient: ownMembers.filter(({ id }) => voters.includes(id)).length >= electQuorum,
+    isCopy: isMarkedCopy(root),
+    isJoining: readProgress(root)?.step === 'joining',
+    isWaiting,
+  };
 }

@@ -1,7 +1,7 @@
 /** Copies the logs of this host's daemons and servers to the output of `aurora serve`, those of branches too. */
 import { existsSync } from 'node:fs';
-import { Cluster } from '../../cluster/records/cluster.js';
 import { LogFileTail, logFiles, type LogFile } from '../../cluster/status/log-files.js';
+import { hostedBranches } from '../../cluster/computes/host-computes.js';
 import { isDbError, withHint } from '../../base/errors.js';
 import { withoutRepeats, type Output } from '../output.js';
 import { pause } from '../../base/timers.js';
@@ -60,8 +60,7 @@ export class LogCopier {
   }
 
   private async list(): Promise<void> {
-    const branches = Cluster.use(this.root, ({ manifest }) => manifest.cluster.branches);
-    for (const { name: branch, root } of [{ name: null, root: this.root }, ...branches]) {
+    for (const { name: branch, root } of hostedBranches(this.root)) {
       for (const log of logsOf(root)) {
         const own = log.name.startsWith('postgresql-')
           ? log.name.replace('postgresql', 'postgres')

@@ -4,8 +4,6 @@
  * the stop, as it would after a crash.
  */
 import { setTimeout as sleep } from 'node:timers/promises';
-import { wakeComputes } from '../../cluster/computes/sleep.js';
-import { Cluster } from '../../cluster/records/cluster.js';
 import type { ComputeStatus } from '../../compute/control/status.js';
 import { leavingStep } from '../../engine/computes/leaving.js';
 import { primaryOf } from '../../engine/computes/policy.js';
@@ -15,6 +13,7 @@ import { inParallel } from '../../base/time/in-parallel.js';
 import { untilStopped } from '../../base/time/waiting.js';
 import type { Say } from '../output.js';
 import { HostComputes, servedHere } from '../../cluster/computes/host-computes.js';
+import { describeHost } from '../../cluster/hosts/record/host-list.js';
 
 const POLL_MS = 100;
 /** Time for computes that were woken to send their first heartbeats. */
@@ -24,9 +23,9 @@ const BRANCHES_AT_ONCE = 4;
 
 /** Returns when all is done that can be, or when `enough` fires. A failure is only reported. */
 export async function handOverAll(home: string, enough: AbortSignal, say: Say): Promise<void> {
-  if (!Cluster.use(home, ({ manifest }) => manifest.volume.network)) return;
-  await inParallel(servedHere(home), BRANCHES_AT_ONCE, () => async ({ root, title }) => {
-    const sayOf = (line: string): void => say(`${title}: ${line}`);
+  if (!describeHost(home).network) return;
+  await inParallel(servedHere(home), BRANCHES_AT_ONCE, () => async ({ root, name }) => {
+    const sayOf = (line: string): void => say(`${name === null ? 'main' : `branch "${name}"`}: ${line}`);
     await HostComputes.use(root, (host) => handOver(host, enough, sayOf)).catch((err: unknown) =>
       sayOf(`could not hand over: ${enough.aborted ? 'there is no more time' : errorMessage(err)}`),
     );
@@ -36,7 +35,7 @@ export async function handOverAll(home: string, enough: AbortSignal, say: Say): 
 async function handOver(host: HostComputes, enough: AbortSignal, say: Say): Promise<void> {
   // Without the source, a replica that took over from a follower would end the following.
   await leave(host, (status) => !status.follow);
-  const patientUntilMs = (await untilStopped(wake(host), enough)) ? performance.now() + WAKING_MS : 0;
+  const patientUntilMs = (await untilStopped(host.wakePrimary(), enough)) ? performance.now() + WAKING_MS : 0;
   if (patientUntilMs > 0) await leave(host, (status) => !status.follow);
   let asked: string | null = null;
   let refusal = '';
@@ -78,20 +77,6 @@ async function leave(host: HostComputes, isWanted: (status: ComputeStatus) => bo
     }
   });
   await Promise.all(told);
-}
-
-/**
- * Wakes a sleeping primary of this host if another host has a replica, because the clients of other gateways could not
- * wake it once this host has stopped. Returns whether it did.
- */
-async function wake({ cluster, computes }: HostComputes): Promise<boolean> {
-  const all = await computes.list();
-  const primary = all.find(({ role, isHere }) => role === 'primary' && isHere);
-  if (!primary || !computes.isPrimaryAsleep) return false;
-  const others = [...all, ...computes.lost(all)].filter(({ isHere }) => !isHere);
-  const hasWoken = await wakeComputes(cluster, computes, others);
-  if (hasWoken) await wakeComputes(cluster, computes, [primary]);
-  return hasWoken;
 }
 
 /** Takes out the computes of other hosts that could not continue what a follower of this host does. */

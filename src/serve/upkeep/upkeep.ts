@@ -1,8 +1,6 @@
 /** The work of `aurora serve` beside its daemons: the cluster's record, certificates, backups, and a primary that needs a successor. */
 import { shareKeys } from '../../api/store/cluster-keys.js';
-import { Cluster } from '../../cluster/records/cluster.js';
 import { keepHostSettings } from '../../cluster/daemons/host-settings.js';
-import { clusterLayout } from '../../cluster/directory/layout.js';
 import { ClusterManager } from '../../cluster/manager/manager.js';
 import { NOTHING_EXPECTED, writeExpected, type Expected } from '../../cluster/status/expected.js';
 import { listCertificates, renewCertificates } from '../../cluster/tls/tool.js';
@@ -18,6 +16,7 @@ import type { BackupWish, ServeSettings } from '../settings.js';
 import { applyBackups } from './backups.js';
 import { ClientCertificate } from '../../cluster/hosts/serving/client-certificate.js';
 import { RecordFollower } from '../../cluster/hosts/record/follow-record.js';
+import { describeHost } from '../../cluster/hosts/record/host-list.js';
 import { readGiven } from './given-certificate.js';
 import { LatePrimaryWatch } from './take-over.js';
 
@@ -95,7 +94,7 @@ export class Upkeep {
   /** A storage node does this too, but a host need not have one. */
   private async renewMembers(): Promise<void> {
     const { root } = this.settings;
-    if (Cluster.use(root, ({ manifest }) => manifest.volume.tls?.kind) !== 'own') return;
+    if (describeHost(root).tlsKind !== 'own') return;
     if (!listCertificates(root).some(({ identity, notAfter }) => identity !== '' && isDue(notAfter))) return;
     await renewCertificates(root, true);
     this.say("this host's certificates are renewed");
@@ -124,7 +123,7 @@ export class Upkeep {
   /** A full disk must not end the host. */
   private record(expected: Expected): void {
     try {
-      writeExpected(clusterLayout(this.settings.root), expected);
+      writeExpected(this.settings.root, expected);
     } catch (err) {
       this.say(`warning: "aurora status" does not know this host's settings: ${withHint(err)}`);
     }

@@ -4,6 +4,7 @@
 import { promises as fs } from 'node:fs';
 import path from 'node:path';
 import { DbError } from '../../../base/errors.js';
+import { readRoster } from '../../../compute/failover/roster.js';
 import { HOLDERS_SUFFIX, holdersText } from '../../../storage/node/invitations.js';
 import { announceBranches } from '../../branches/registry/hosts.js';
 import { Cluster } from '../../records/cluster.js';
@@ -26,7 +27,11 @@ export interface TokenOptions {
   readonly ttlMs?: number;
 }
 
-type InviteOptions = TokenOptions & { readonly root: string };
+interface InviteOptions extends TokenOptions {
+  readonly root: string;
+  /** HOST:PORT. The new compute gets the name of the one that the cluster had there, if any. */
+  readonly formerAt?: string;
+}
 
 /** Throws CLUSTER_NO_NETWORK, CLUSTER_NO_CA, INSPECT_NO_NODE. */
 export async function createToken(options: InviteOptions): Promise<string> {
@@ -66,6 +71,7 @@ export function makeInvitation({
   root,
   parts = HOST_PARTS,
   name = null,
+  formerAt,
 }: InviteOptions): Promise<Invitation> {
   return Cluster.use(root, async ({ layout, manifest }) => {
     const record = manifest.stored;
@@ -79,6 +85,7 @@ export function makeInvitation({
         hint: 'Start a storage node on the other host with its certificate: aurora storage start --join',
       });
     const { volumeId, systemId, superuser, createdAt, redoVerify, leaveOut, postgresMajor } = volume;
+    const former = readRoster(volume.socketDir).find(({ host, port }) => `${host}:${port}` === formerAt);
     const authority: Record<string, string> = {};
     for (const file of AUTHORITY_FILES)
       authority[file] = await fs.readFile(path.join(layout.tls, file), 'utf8').catch((cause: unknown) => {
@@ -93,7 +100,7 @@ export function makeInvitation({
       const { configuration, membership, isSpread } = record;
       return {
         parts,
-        name,
+        name: name ?? former?.name ?? null,
         mainMajor: manifest.volume.postgresMajor,
         volume: {
           volumeId,

@@ -3,7 +3,7 @@
  * directory, with the manifest, the secret and the certificate authority, so that all commands work here too.
  * It then gets a compute, a storage node, or both.
  */
-import { promises as fs } from 'node:fs';
+import { mkdirSync, promises as fs } from 'node:fs';
 import path from 'node:path';
 import { setTimeout as sleep } from 'node:timers/promises';
 import { findPostgres } from '../../../postgres/install.js';
@@ -13,16 +13,17 @@ import { parseConfiguration, votersOf } from '../../../engine/quorum/index.js';
 import { replaceFile } from '../../../base/replace-file.js';
 import { addReplica } from '../../computes/computes.js';
 import { startCluster } from '../../daemons/start.js';
-import { makeComputeDirectories } from '../../files/compute-directories.js';
-import { operationOf } from '../../operation/operation.js';
-import { clusterLayout, storageDir, type ClusterLayout } from '../../directory/layout.js';
+import { computesDirectory, makeComputeDirectories } from '../../files/compute-directories.js';
+import { operationOf, type Say } from '../../operation/operation.js';
+import { clusterLayout, storageDir } from '../../directory/layout.js';
+import { Cluster } from '../../records/cluster.js';
 import { Manifest, type VolumeInfo } from '../../records/manifest.js';
 import { assertEmpty, makeDirectories, NewClusterDirectory, removeEmpty } from '../../files/new-directory.js';
 import { syncBranches } from '../../branches/registry/hosts.js';
 import { addMember } from '../../change-members.js';
 import { withBindir } from '../../records/cluster-record.js';
 import { nameOfHost, networkOf, type Network } from '../../network.js';
-import { withComputesIn } from '../../status/all-computes.js';
+import { withComputes, withComputesIn } from '../../status/all-computes.js';
 import { CertificateAuthority } from '../../tls/certificates.js';
 import { recordOwnHost } from '../record/host-list.js';
 import { clockWarning, fetchInvitation } from './fetch-invitation.js';
@@ -70,7 +71,7 @@ export async function joinCluster(options: JoinOptions): Promise<Joined> {
   const network = networkOf(options.listen ?? localAddress, options.advertise)!;
   progress(`joining the cluster as ${network.advertise}`);
   let share = ownShare(invitation, network, options);
-  await makeJoinedDirectory(layout, invitation, { network, ownNode: share?.member.id }, options, async () => {
+  await makeJoinedDirectory(root, invitation, { network, ownNode: share?.member.id }, options, async () => {
     const { volumeId } = invitation.volume;
     share &&= { ...share, restore: await restoreShare(layout, { volumeId, network }, share, options) };
   });
@@ -90,12 +91,13 @@ export async function joinCluster(options: JoinOptions): Promise<Joined> {
  * hosts. It is complete when `finish` has succeeded.
  */
 export async function makeJoinedDirectory(
-  layout: ClusterLayout,
+  root: string,
   { volume: shared, configuration: invited, settled, retired, secret, authority, mainMajor }: Invitation,
   { network, ownNode }: { network: Network; ownNode: string | undefined },
   { pgBindir, runAs, cacheBytes, progress, beside }: DirectoryOptions,
   finish?: () => Promise<void>,
 ): Promise<void> {
+  const layout = clusterLayout(root);
   const configuration = parseConfiguration(invited);
   const { postgresMajor } = majorOf({ postgresMajor: mainMajor });
   const install = await findPostgres({ postgresMajor, bindir: pgBindir, user: runAs, progress });
@@ -197,4 +199,36 @@ async function startReplica(
     progress(`warning: ${err.message}`);
     return { name, port };
   }
+}
+
+/** Makes a member that had this host's address a storage node of this host. */
+export function takeOwnPlace(root: string, say: Say): void {
+  Cluster.use(root, ({ manifest }) => {
+    const { advertise, storagePort } = manifest.volume.network!;
+    const { stored } = manifest;
+    for (const { id, host, port, dir } of stored.storageNodes) {
+      if (dir !== '' || host !== advertise || port !== (storagePort ?? port)) continue;
+      say(`storage node ${id} was at this address: it is rebuilt here`);
+      mkdirSync(stored.nodeDir(id), { recursive: true, mode: 0o700 });
+      manifest.setNodeHere(id);
+    }
+  });
+}
+
+/** Gives this host a compute, unless it has one, and does not start it. Throws CLUSTER_COMPUTE_EXISTS, CLUSTER_PORT_IN_USE. */
+export function addCompute(root: string, name: string, port: number, timeoutMs: number): Promise<void> {
+  return Cluster.use(root, async (cluster) => {
+    const { volume, computes } = cluster.manifest;
+    if (computes.length > 0) return;
+    const known = await withComputes(cluster, async (_, all) => all.find((one) => one.name === name));
+    if (known?.isRunning && known.host !== volume.network!.advertise)
+      throw new DbError('CLUSTER_COMPUTE_EXISTS', `compute "${name}" already exists, on ${known.host}`, {
+        hint: 'Empty the directory, and give this host another --name.',
+      });
+    // An interruption may have left it, and a cache may have outlived the directory.
+    await fs.rm(path.join(computesDirectory(volume, computes), name), { recursive: true, force: true });
+    await addReplica({ root, name, port, start: false, timeoutMs });
+    // Nobody takes over from a primary that was stopped. Like any primary that starts, this one yields to a successor.
+    if (known?.role === 'primary') cluster.manifest.setPrimary(name);
+  });
 }

@@ -60,9 +60,9 @@ export class RecordFollower {
 
   private get isAmongOthers(): boolean {
     if (ownHost(this.home) === null) return false;
-    return Cluster.use(
-      this.home,
-      ({ manifest: { stored } }) => this.peer !== null || stored.storageNodes.some(({ dir }) => dir === ''),
+    if (this.peer !== null) return true;
+    return Cluster.use(this.home, ({ manifest }) =>
+      manifest.stored.storageNodes.some(({ dir }) => dir === ''),
     );
   }
 
@@ -94,7 +94,7 @@ export class RecordFollower {
     await this.onDocument(document);
     if (!announcesBranches) return;
     for (const { root } of Cluster.use(home, ({ manifest }) => manifest.cluster.branches)) {
-      await announceHost(root).catch(unlessDeleted);
+      await announceHost(root).catch(ignoring('CLUSTER_MISSING'));
       await setImmediate();
     }
     this.announcedMs = performance.now();
@@ -129,8 +129,4 @@ export async function leave(home: string, say: Say): Promise<void> {
     for (const { root } of manifest.cluster.branches)
       Cluster.use(root, (branch) => branch.manifest.setAutostart(undefined));
   });
-}
-
-function unlessDeleted(err: unknown): void {
-  if (!isDbError(err, 'CLUSTER_MISSING')) throw err;
 }

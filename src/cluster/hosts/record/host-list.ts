@@ -1,11 +1,28 @@
-/** The cluster's list of hosts, in the document that the storage nodes keep. */
+/** The cluster's list of hosts, in the document that the storage nodes keep, and the description of this host. */
 import { DbError } from '../../../base/errors.js';
 import type { MembersDocument } from '../../../engine/register/index.js';
 import { Cluster } from '../../records/cluster.js';
 import { addressOfHost, knownHosts, storeKnownHosts, type RecordedHost } from '../../records/known-hosts.js';
 import { clusterLayout } from '../../directory/layout.js';
-import { sameMembers } from '../../records/members-document.js';
-import { changeDocument, listIn, readDocument, withDocument } from '../../connections/document.js';
+import { computePid, isStorageActive } from '../../directory/running.js';
+import type { ClusterTls, MembershipInfo, VolumeInfo } from '../../records/manifest.js';
+import type { KnownMembers } from '../../status/sync-members.js';
+import { amendDocument, listIn, readDocument, withDocument } from '../../connections/document.js';
+
+export interface HostDescription extends Pick<VolumeInfo, 'postgresMajor' | 'network' | 'copies'> {
+  readonly clusterId: string;
+  readonly tlsKind: ClusterTls['kind'] | undefined;
+  readonly isSpread: boolean;
+  readonly members: KnownMembers;
+  /** The members whose storage nodes are on this host. */
+  readonly ownMembers: MembershipInfo['members'];
+  /** Another host has a storage node. */
+  readonly hasOthers: boolean;
+  /** This host's copy of the list. */
+  readonly hosts: readonly RecordedHost[];
+  /** A storage node or one of main's computes runs here. */
+  readonly isRunning: boolean;
+}
 
 export const hostsIn = (document: MembersDocument | null): readonly RecordedHost[] =>
   listIn<RecordedHost>(document, 'hostList', 'address');
@@ -25,11 +42,10 @@ export function changeHost(
   change: (before: RecordedHost | undefined) => Omit<RecordedHost, 'address'>,
 ): Promise<void> {
   return withDocument(home, async (access) => {
-    const { isOnNodes, document } = await changeDocument(access, (now) => {
+    const { isOnNodes, document } = await amendDocument(access, (now) => {
       const hosts = hostsIn(now);
       const entry = { ...change(hosts.find((host) => host.address === address)), address };
-      const hostList = [...hosts.filter((host) => host.address !== address), entry];
-      return { ...sameMembers(access.layout, access.record, now), hostList } as MembersDocument;
+      return { hostList: [...hosts.filter((host) => host.address !== address), entry] };
     });
     if (!isOnNodes)
       throw new DbError('DOCUMENT_TOO_FEW', 'too few storage nodes can store the list of hosts', {
@@ -48,6 +64,30 @@ export function ownHost(home: string): Required<Pick<RecordedHost, 'address' | '
       address: addressOfHost(volume.network),
       nodes: stored.storageNodes.flatMap(({ id, dir }) => (dir !== '' && isMember(id) ? id : [])),
       computes: computes.map(({ name }) => name).sort(),
+    };
+  });
+}
+
+/** What this host's directory says about the host and its cluster. Throws as Cluster.open(). */
+export function describeHost(home: string): HostDescription {
+  return Cluster.use(home, ({ layout, manifest: { volume, stored, storageNodes, computes, cluster } }) => {
+    const { members, settled, retired } = stored.membership;
+    return {
+      clusterId: stored.volumeId,
+      postgresMajor: volume.postgresMajor,
+      network: volume.network,
+      tlsKind: volume.tls?.kind,
+      copies: volume.copies,
+      isSpread: cluster.isSpread,
+      members: { configuration: stored.configuration, settled, retired },
+      ownMembers: members.filter(({ id }) =>
+        stored.storageNodes.some((node) => node.id === id && node.dir !== ''),
+      ),
+      hasOthers: storageNodes.some(({ dir }) => dir === ''),
+      hosts: knownHosts(layout),
+      isRunning:
+        storageNodes.some(({ id }) => isStorageActive(layout, id)) ||
+        computes.some(({ name }) => computePid(layout, name) !== null),
     };
   });
 }

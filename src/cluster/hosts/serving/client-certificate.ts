@@ -8,15 +8,14 @@ import { existsSync, promises as fs } from 'node:fs';
 import path from 'node:path';
 import { Cluster } from '../../records/cluster.js';
 import { clusterLayout } from '../../directory/layout.js';
-import { sameMembers } from '../../records/members-document.js';
-import { changeDocument } from '../../connections/document.js';
+import { amendDocument } from '../../connections/document.js';
 import { withNodes } from '../../connections/node-clients.js';
 import { CertificateAuthority, describeCertificate, hostNames, serves } from '../../tls/certificates.js';
 import { sslFile } from '../../tls/ssl-file.js';
 import type { Say } from '../../operation/operation.js';
 import { chooseAccount, reachableBy } from '../../../postgres/account.js';
 import { readIfThere } from '../../../base/absent-files.js';
-import { DbError, isDbError } from '../../../base/errors.js';
+import { DbError, ignoring, isDbError } from '../../../base/errors.js';
 import type { MembersDocument } from '../../../engine/register/index.js';
 import { replaceFile } from '../../../base/replace-file.js';
 import { HostComputes, servedHere } from '../../computes/host-computes.js';
@@ -87,10 +86,8 @@ export class ClientCertificate extends EventEmitter<{ changed: [] }> {
     const shared = await Cluster.use(this.home, ({ layout, manifest }) => {
       const record = manifest.cluster.firstVolume;
       return withNodes(this.home, { clientId: 'serve', volumeId: record.volumeId }, async (nodes) => {
-        const { document } = await changeDocument({ layout, record, nodes }, (now: WithCertificate | null) =>
-          this.isUsable(now?.clientCertificate, hosts)
-            ? null
-            : { ...sameMembers(layout, record, now), clientCertificate: own },
+        const { document } = await amendDocument({ layout, record, nodes }, (now: WithCertificate | null) =>
+          this.isUsable(now?.clientCertificate, hosts) ? null : { clientCertificate: own },
         );
         return (document as WithCertificate | null)?.clientCertificate ?? own;
       });
@@ -108,7 +105,7 @@ export class ClientCertificate extends EventEmitter<{ changed: [] }> {
 
   /** A cluster on the loopback interface has had no need for one so far. */
   private async authority(): Promise<CertificateAuthority> {
-    const { tls, volumeId } = Cluster.use(this.home, ({ manifest }) => manifest.volume);
+    const { tls, volumeId } = Cluster.read(this.home).volume;
     const directory = clusterLayout(this.home).tls;
     if (tls?.kind === 'given')
       throw new DbError(
@@ -131,9 +128,7 @@ export class ClientCertificate extends EventEmitter<{ changed: [] }> {
 
   /** PostgreSQL refuses a key that others can read, as those of mounted secrets are, so it gets a copy. */
   private async install(pem: string): Promise<void> {
-    const account = await chooseAccount(
-      Cluster.use(this.home, ({ manifest }) => manifest.volume.runAs) ?? undefined,
-    );
+    const account = await chooseAccount(Cluster.read(this.home).volume.runAs ?? undefined);
     const draft = `${this.file}.next`;
     await replaceFile(draft, pem);
     if (account) await fs.chown(draft, account.uid, account.gid);
@@ -158,10 +153,9 @@ function withLoopback(hosts: readonly string[]): string[] {
 async function reload(root: string): Promise<boolean> {
   try {
     await HostComputes.use(root, async (host) => {
+      // A sleeping compute reads the file when it wakes.
       for (const name of host.own)
-        await host.ask(name, 'POST', '/reload', RELOAD_MS).catch((err: unknown) => {
-          if (!isDbError(err, 'COMPUTE_ASLEEP')) throw err; // it reads the file when it wakes
-        });
+        await host.ask(name, 'POST', '/reload', RELOAD_MS).catch(ignoring('COMPUTE_ASLEEP'));
     });
     return true;
   } catch (err) {

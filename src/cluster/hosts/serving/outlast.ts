@@ -12,6 +12,7 @@ import { errorMessage, isDbError } from '../../../base/errors.js';
 import { inParallel } from '../../../base/time/in-parallel.js';
 import { untilStopped } from '../../../base/time/waiting.js';
 import { pause } from '../../../base/timers.js';
+import { describeHost } from '../record/host-list.js';
 
 /** How much later than this host the host of a primary with unlogged relations may get its signal. */
 const LATER_SIGNAL_MS = 10_000;
@@ -29,7 +30,7 @@ export async function outlastPrimaries(
   enough: AbortSignal,
   say: Say,
 ): Promise<void> {
-  if (!Cluster.use(home, ({ manifest }) => manifest.volume.network)) return;
+  if (!describeHost(home).network) return;
   try {
     do {
       const needs = await untilStopped(storageNeeds(home), enough);

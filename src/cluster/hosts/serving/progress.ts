@@ -5,7 +5,14 @@
 import { existsSync, readdirSync, rmSync } from 'node:fs';
 import path from 'node:path';
 import { clusterLayout } from '../../directory/layout.js';
-import { assertEmpty, isUnfinishedCluster, removeUnfinishedCluster } from '../../files/new-directory.js';
+import { whileServing } from '../../directory/lock.js';
+import { assertOwner } from '../../directory/owner.js';
+import {
+  assertEmpty,
+  isUnfinishedCluster,
+  makeDirectories,
+  removeUnfinishedCluster,
+} from '../../files/new-directory.js';
 import type { HostPart } from '../join/token.js';
 import { readIfThere } from '../../../base/absent-files.js';
 import { DbError } from '../../../base/errors.js';
@@ -43,8 +50,13 @@ export function recordProgress(root: string, progress: Progress): void {
   replaceFileNow(fileOf(root), `${JSON.stringify(progress)}\n`);
 }
 
-/** Leaves a directory without a cluster as it was found, so that `aurora restore` can use it. */
-export function leaveIfEmpty(root: string): void {
+/** Runs `work` as the only `aurora serve` of this directory. Throws CLUSTER_NOT_EMPTY, CLUSTER_DENIED, CLUSTER_BUSY. */
+export async function whileServed(root: string, work: () => Promise<void>): Promise<void> {
+  assertUsable(root);
+  assertOwner(clusterLayout(root));
+  makeDirectories(ownDirectory(root), 0o700);
+  await whileServing(clusterLayout(root), ownDirectory(root), work);
+  // A directory without a cluster is left as it was found, so that `aurora restore` can use it.
   if (readdirSync(root).every((name) => BESIDE_CLUSTER.includes(name)))
     rmSync(ownDirectory(root), { recursive: true, force: true });
 }

@@ -8,10 +8,10 @@ import { realPath } from '../../directory/place.js';
 import { unlessAbsent } from '../../../base/absent-files.js';
 import { runsHere } from '../../records/runs-here.js';
 import type { Say } from '../../operation/operation.js';
-import { Cluster } from '../../records/cluster.js';
 import { settleAsSameMember } from '../../files/new-place.js';
 import { START_MS } from '../../daemons/supervise.js';
 import { markIfCopied } from './copy.js';
+import { describeHost } from '../record/host-list.js';
 
 const OPEN_TO_OTHERS = 0o077;
 
@@ -45,8 +45,7 @@ export async function settleDirectory(
 ): Promise<void> {
   if (peers) markIfCopied(root);
   await linkCache(root, cacheDir);
-  const hasOthers = Cluster.use(root, ({ manifest }) => manifest.storageNodes.some(({ dir }) => dir === ''));
-  if (peers || hasOthers)
+  if (peers || describeHost(root).hasOthers)
     await settleAsSameMember(clusterLayout(root), { timeoutMs: START_MS, progress: say });
 }
 
