@@ -44,6 +44,17 @@ const BESIDE_FACADE = new Set([
 /** The gateway is a daemon that runs in the foreground. It reads the cluster's directory as other daemons do. */
 const isGateway = (file: string): boolean => /^(commands|src\/cli)\/gateway\b/.test(file);
 
+/** These directories of src call operations of src/cluster, and leave its records and directories to them. */
+const CALLERS = ['serve', 'api'];
+const INSIDE_CLUSTER = /^src\/cluster\/(records|directory|files)\//;
+/** Their imports for which an operation would only add lines. This list may only shrink. */
+const REACHING_IN = [
+  'src/api/server/serve.ts -> src/cluster/directory/layout.ts',
+  'src/api/server/serve.ts -> src/cluster/directory/lock.ts',
+  'src/serve/forming/peers.ts -> src/cluster/records/known-hosts.ts',
+  'src/serve/host/gateway.ts -> src/cluster/directory/layout.ts',
+];
+
 /** The core, as docs/ARCHITECTURE.md has it. */
 const CORE =
   /^src\/(engine\/(quorum|log|wal|page|redo|control|pages)|net|storage|compute\/(primary|run|postgres|replication|shipping|nodes|pagein))\//;
@@ -122,6 +133,14 @@ describe('the sources', () => {
       used.filter(({ name }) => !BESIDE_FACADE.has(name)),
       [],
     );
+  });
+
+  it(`do not reach into a cluster's records and directories, in ${CALLERS.join(', ')}`, () => {
+    const found = arrows
+      .filter(([from]) => CALLERS.some((name) => from.startsWith(`src/${name}/`)))
+      .filter(([, to]) => INSIDE_CLUSTER.test(to))
+      .map(([from, to]) => `${from} -> ${to}`);
+    assert.deepEqual(found.sort(), REACHING_IN);
   });
 
   it('say on their first line what they are', () => {
