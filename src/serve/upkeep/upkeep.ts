@@ -1,7 +1,6 @@
 /** The work of `aurora serve` beside its daemons: the cluster's record, certificates, backups, and a primary that needs a successor. */
-import { Cluster } from '../../cluster/records/cluster.js';
-import { keepHostSettings } from '../../cluster/records/host-settings.js';
-import { clusterLayout } from '../../cluster/directory/layout.js';
+import { shareKeys } from '../../api/store/cluster-keys.js';
+import { keepHostSettings } from '../../cluster/daemons/host-settings.js';
 import { ClusterManager } from '../../cluster/manager/manager.js';
 import { NOTHING_EXPECTED, writeExpected, type Expected } from '../../cluster/status/expected.js';
 import { listCertificates, renewCertificates } from '../../cluster/tls/tool.js';
@@ -15,8 +14,10 @@ import { withoutRepeats, type Say } from '../output.js';
 import { pause } from '../../base/timers.js';
 import type { BackupWish, ServeSettings } from '../settings.js';
 import { applyBackups } from './backups.js';
-import { ClientCertificate } from './client-certificate.js';
-import { RecordFollower } from './follow-record.js';
+import { ClientCertificate } from '../../cluster/hosts/serving/client-certificate.js';
+import { RecordFollower } from '../../cluster/hosts/record/follow-record.js';
+import { describeHost } from '../../cluster/hosts/record/host-list.js';
+import { readGiven } from './given-certificate.js';
 import { LatePrimaryWatch } from './take-over.js';
 
 const ROUND_MS = 5000;
@@ -33,7 +34,12 @@ export class Upkeep {
     private readonly say: Say,
     private readonly stop: AbortSignal,
   ) {
-    this.certificate = new ClientCertificate(settings.root, settings.ssl, say);
+    const { root, ssl } = settings;
+    this.certificate = new ClientCertificate(
+      root,
+      ssl && 'certFile' in ssl ? () => readGiven(ssl) : ssl,
+      say,
+    );
   }
 
   /** Call it before the daemons start. Throws USAGE_TLS. */
@@ -53,7 +59,8 @@ export class Upkeep {
     const { root, backups } = this.settings;
     const checkMs = renewalCheckMs();
     const latePrimary = new LatePrimaryWatch(root, this.say);
-    const follower = (this.follower = new RecordFollower(root, self, this.say, this.stop));
+    const follower = new RecordFollower(root, self, (seen) => shareKeys(root, seen), this.say, this.stop);
+    this.follower = follower;
     await Promise.all([
       this.repeat("follow the cluster's record", RECORD_MS, () => follower.check()).finally(() =>
         follower.close(),
@@ -87,7 +94,7 @@ export class Upkeep {
   /** A storage node does this too, but a host need not have one. */
   private async renewMembers(): Promise<void> {
     const { root } = this.settings;
-    if (Cluster.use(root, ({ manifest }) => manifest.volume.tls?.kind) !== 'own') return;
+    if (describeHost(root).tlsKind !== 'own') return;
     if (!listCertificates(root).some(({ identity, notAfter }) => identity !== '' && isDue(notAfter))) return;
     await renewCertificates(root, true);
     this.say("this host's certificates are renewed");
@@ -116,7 +123,7 @@ export class Upkeep {
   /** A full disk must not end the host. */
   private record(expected: Expected): void {
     try {
-      writeExpected(clusterLayout(this.settings.root), expected);
+      writeExpected(this.settings.root, expected);
     } catch (err) {
       this.say(`warning: "aurora status" does not know this host's settings: ${withHint(err)}`);
     }

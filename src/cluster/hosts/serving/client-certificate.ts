@@ -6,29 +6,29 @@ import { X509Certificate } from 'node:crypto';
 import { EventEmitter } from 'node:events';
 import { existsSync, promises as fs } from 'node:fs';
 import path from 'node:path';
-import { Cluster } from '../../cluster/records/cluster.js';
-import { clusterLayout } from '../../cluster/directory/layout.js';
-import { sameMembers } from '../../cluster/records/members-document.js';
-import { changeDocument } from '../../cluster/connections/document.js';
-import { withNodes } from '../../cluster/connections/node-clients.js';
-import {
-  CertificateAuthority,
-  describeCertificate,
-  hostNames,
-  serves,
-} from '../../cluster/tls/certificates.js';
-import { sslFile } from '../../cluster/tls/ssl-file.js';
-import { chooseAccount, reachableBy } from '../../postgres/account.js';
-import { readIfThere } from '../../base/absent-files.js';
-import { DbError, isDbError } from '../../base/errors.js';
-import type { MembersDocument } from '../../engine/register/index.js';
-import { replaceFile } from '../../base/replace-file.js';
-import type { Say } from '../output.js';
-import type { IssuedCertificate, ServeSettings } from '../settings.js';
-import { readGiven } from './given-certificate.js';
-import { HostComputes, servedHere } from './host-computes.js';
+import { Cluster } from '../../records/cluster.js';
+import { clusterLayout } from '../../directory/layout.js';
+import { amendDocument } from '../../connections/document.js';
+import { withNodes } from '../../connections/node-clients.js';
+import { CertificateAuthority, describeCertificate, hostNames, serves } from '../../tls/certificates.js';
+import { sslFile } from '../../tls/ssl-file.js';
+import type { Say } from '../../operation/operation.js';
+import { chooseAccount, reachableBy } from '../../../postgres/account.js';
+import { readIfThere } from '../../../base/absent-files.js';
+import { DbError, ignoring, isDbError } from '../../../base/errors.js';
+import type { MembersDocument } from '../../../engine/register/index.js';
+import { replaceFile } from '../../../base/replace-file.js';
+import { HostComputes, servedHere } from '../../computes/host-computes.js';
 
 const RELOAD_MS = 30_000;
+
+/** A certificate from the cluster's CA. */
+export interface IssuedCertificate {
+  /** Its names, besides those of the loopback interface. */
+  readonly hosts: readonly string[];
+  /** There are other hosts, which must show the same one. */
+  readonly isShared: boolean;
+}
 
 interface WithCertificate extends MembersDocument {
   /** With its key, as PEM. */
@@ -42,9 +42,10 @@ export class ClientCertificate extends EventEmitter<{ changed: [] }> {
   /** Directories whose servers have not loaded the present file. */
   private readonly stale = new Set<string>();
 
+  /** `settings`: a function reads a given certificate and its key. Null: no TLS. */
   constructor(
     private readonly home: string,
-    private readonly settings: ServeSettings['ssl'],
+    private readonly settings: IssuedCertificate | (() => string) | null,
     private readonly say: Say,
   ) {
     super();
@@ -56,7 +57,7 @@ export class ClientCertificate extends EventEmitter<{ changed: [] }> {
     const { settings } = this;
     if (settings === null) return fs.rm(this.file, { force: true });
     await this.install(
-      'certFile' in settings ? readGiven(settings) : await this.ownCertificate(settings.hosts),
+      typeof settings === 'function' ? settings() : await this.ownCertificate(settings.hosts),
     );
   }
 
@@ -64,7 +65,7 @@ export class ClientCertificate extends EventEmitter<{ changed: [] }> {
   async refresh(): Promise<void> {
     const { settings } = this;
     if (settings === null) return;
-    const pem = 'certFile' in settings ? readGiven(settings) : await this.issued(settings);
+    const pem = typeof settings === 'function' ? settings() : await this.issued(settings);
     if (pem !== readIfThere(this.file)) {
       await this.install(pem);
       this.emit('changed');
@@ -85,10 +86,8 @@ export class ClientCertificate extends EventEmitter<{ changed: [] }> {
     const shared = await Cluster.use(this.home, ({ layout, manifest }) => {
       const record = manifest.cluster.firstVolume;
       return withNodes(this.home, { clientId: 'serve', volumeId: record.volumeId }, async (nodes) => {
-        const { document } = await changeDocument({ layout, record, nodes }, (now: WithCertificate | null) =>
-          this.isUsable(now?.clientCertificate, hosts)
-            ? null
-            : { ...sameMembers(layout, record, now), clientCertificate: own },
+        const { document } = await amendDocument({ layout, record, nodes }, (now: WithCertificate | null) =>
+          this.isUsable(now?.clientCertificate, hosts) ? null : { clientCertificate: own },
         );
         return (document as WithCertificate | null)?.clientCertificate ?? own;
       });
@@ -106,7 +105,7 @@ export class ClientCertificate extends EventEmitter<{ changed: [] }> {
 
   /** A cluster on the loopback interface has had no need for one so far. */
   private async authority(): Promise<CertificateAuthority> {
-    const { tls, volumeId } = Cluster.use(this.home, ({ manifest }) => manifest.volume);
+    const { tls, volumeId } = Cluster.read(this.home).volume;
     const directory = clusterLayout(this.home).tls;
     if (tls?.kind === 'given')
       throw new DbError(
@@ -129,9 +128,7 @@ export class ClientCertificate extends EventEmitter<{ changed: [] }> {
 
   /** PostgreSQL refuses a key that others can read, as those of mounted secrets are, so it gets a copy. */
   private async install(pem: string): Promise<void> {
-    const account = await chooseAccount(
-      Cluster.use(this.home, ({ manifest }) => manifest.volume.runAs) ?? undefined,
-    );
+    const account = await chooseAccount(Cluster.read(this.home).volume.runAs ?? undefined);
     const draft = `${this.file}.next`;
     await replaceFile(draft, pem);
     if (account) await fs.chown(draft, account.uid, account.gid);
@@ -156,10 +153,9 @@ function withLoopback(hosts: readonly string[]): string[] {
 async function reload(root: string): Promise<boolean> {
   try {
     await HostComputes.use(root, async (host) => {
+      // A sleeping compute reads the file when it wakes.
       for (const name of host.own)
-        await host.ask(name, 'POST', '/reload', RELOAD_MS).catch((err: unknown) => {
-          if (!isDbError(err, 'COMPUTE_ASLEEP')) throw err; // it reads the file when it wakes
-        });
+        await host.ask(name, 'POST', '/reload', RELOAD_MS).catch(ignoring('COMPUTE_ASLEEP'));
     });
     return true;
   } catch (err) {

@@ -2,12 +2,16 @@
 import { createHash } from 'node:crypto';
 import { lstatSync, mkdirSync, promises as fs, statSync, symlinkSync } from 'node:fs';
 import path from 'node:path';
-import { clusterLayout } from '../../cluster/directory/layout.js';
-import { makeDirectories } from '../../cluster/files/new-directory.js';
-import { realPath } from '../../cluster/directory/place.js';
-import { unlessAbsent } from '../../base/absent-files.js';
-import type { Say } from '../output.js';
-import { runsHere } from '../../cluster/records/runs-here.js';
+import { clusterLayout } from '../../directory/layout.js';
+import { makeDirectories } from '../../files/new-directory.js';
+import { realPath } from '../../directory/place.js';
+import { unlessAbsent } from '../../../base/absent-files.js';
+import { runsHere } from '../../records/runs-here.js';
+import type { Say } from '../../operation/operation.js';
+import { settleAsSameMember } from '../../files/new-place.js';
+import { START_MS } from '../../daemons/supervise.js';
+import { markIfCopied } from './copy.js';
+import { describeHost } from '../record/host-list.js';
 
 const OPEN_TO_OTHERS = 0o077;
 
@@ -34,8 +38,19 @@ export async function restoreModes(root: string, say: Say): Promise<void> {
   await fs.chmod(secret, 0o600);
 }
 
+/** Adapts a directory that may have been copied or moved. One that has nothing to do with other hosts is left to the start. */
+export async function settleDirectory(
+  { root, peers, cacheDir }: { root: string; peers: object | null; cacheDir: string | null },
+  say: Say,
+): Promise<void> {
+  if (peers) markIfCopied(root);
+  await linkCache(root, cacheDir);
+  if (peers || describeHost(root).hasOthers)
+    await settleAsSameMember(clusterLayout(root), { timeoutMs: START_MS, progress: say });
+}
+
 /** Makes the directory of main's computes a link into the cache, which may have been emptied. Throws CLUSTER_DIR. */
-export async function linkCache(root: string, cacheDir: string | null): Promise<void> {
+async function linkCache(root: string, cacheDir: string | null): Promise<void> {
   const link = path.join(root, 'compute');
   if (runsHere(root)) return;
   if (cacheDir !== null) {
