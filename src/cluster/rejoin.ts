@@ -10,7 +10,7 @@ import { rebuildText } from '../net/node-problems.js';
 import type { NodeStatus } from '../net/node-status.js';
 import { ensureDirectory, homeOf, removeDirectory } from './branches/registry/branch-directory.js';
 import { syncBranches } from './branches/registry/hosts.js';
-import { BranchRegistry, MAIN } from './branches/registry/registry.js';
+import { MAIN, readRegistry } from './branches/registry/registry.js';
 import { suspendCompute } from './computes/sleep.js';
 import type { Operation } from './operation/operation.js';
 import { Cluster } from './records/cluster.js';
@@ -67,19 +67,15 @@ async function inVolume(
   work: (name: string, directory: string) => Promise<void>,
 ): Promise<void> {
   const layout = clusterLayout(home);
-  const nameNow = (): string | undefined =>
-    BranchRegistry.use(
-      home,
-      ({ main, volumes }) => [main, ...volumes].find((one) => one.volumeId === volumeId)?.name,
-    );
-  if (nameNow() === MAIN) return work(MAIN, home);
+  const entryNow = () => readRegistry(home).entry(volumeId);
+  if (entryNow()?.branch?.id === MAIN) return work(MAIN, home);
   const directory = await whileChanging(layout, () =>
     whileNaming(layout, () => ensureDirectory(home, volumeId)),
   );
   try {
-    await work(nameNow() ?? volumeId, directory);
+    await work(entryNow()?.branch?.name ?? volumeId, directory);
   } finally {
-    await whileNaming(layout, async () => nameNow() ?? removeDirectory(directory));
+    await whileNaming(layout, async () => entryNow() ?? removeDirectory(directory));
   }
 }
 

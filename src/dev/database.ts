@@ -1,13 +1,12 @@
 /** Finds the database of a checkout. Each `aurora dev` runs this, so it imports little and asks no daemon. */
 import { existsSync, readdirSync } from 'node:fs';
 import path from 'node:path';
-import { BranchRegistry, identityOf, MAIN, type Branch } from '../cluster/branches/registry/registry.js';
+import { locateBranches, type LocatedBranch } from '../cluster/branches/list/located.js';
+import { MAIN, type Branch } from '../cluster/branches/registry/registry.js';
 import { DEFAULT_DATABASE, urlsOf, type Connection, type Urls } from '../cluster/branches/url.js';
-import { Cluster } from '../cluster/records/cluster.js';
 import { offerInstallation } from '../cluster/directory/installation.js';
 import { clusterLayout, homeLayout } from '../cluster/directory/layout.js';
 import { isBeingSetUp } from '../cluster/directory/lock.js';
-import { storagePid } from '../cluster/directory/running.js';
 import { currentDataDir } from '../compute/dirs.js';
 import { jsonOrNull, readIfThere, unlessAbsentNow } from '../base/absent-files.js';
 import { DbError } from '../base/errors.js';
@@ -20,7 +19,7 @@ import { undisputed } from './owners.js';
 import { extensionMark, readyLinks } from './programs.js';
 import { clusterOf, findProject, hasCluster, prefixOf, type Project } from './project.js';
 import { noteDetachedUse, readClaims } from './records.js';
-import { runsHere } from '../cluster/records/runs-here.js';
+import { hasStorage, primaryHere, runsHere } from '../cluster/computes/here.js';
 
 /** Not "postgres", because frameworks connect to that in order to drop and create their own. */
 export const OWN_DATABASE = 'app';
@@ -37,12 +36,7 @@ export interface DevDatabase extends Urls {
   readonly connection: Connection;
 }
 
-export interface Found {
-  /** "main", or the identity of the branch. It stays the same when the database gets another name or volume. */
-  readonly key: string;
-  readonly entry: Branch;
-  readonly directory: string;
-}
+export type Found = LocatedBranch;
 
 /** A database that runs or sleeps. */
 export interface Ready extends Found {
@@ -71,21 +65,14 @@ export function readyDatabase(checkout: Checkout, choices: Choices): Ready | nul
 
 /** `home`: the cluster's directory. */
 export function lookUp(home: string, key: string | null | undefined): Found | null {
-  return BranchRegistry.use(home, (registry) => {
-    if (key === MAIN) return { key, entry: registry.main, directory: home };
-    const entry = registry.all.find((one) => identityOf(one) === key && one.state === 'ready');
-    return entry ? { key: key!, entry, directory: registry.directory(entry) } : null;
-  });
+  return locateBranches(home).find((one) => one.key === key && one.entry.state === 'ready') ?? null;
 }
 
 /** Lists the branches whose names begin so, the newest first. So children come before their parents. */
 export function branchesOf(project: Project, prefix = prefixOf(project)): Found[] {
-  return BranchRegistry.use(clusterOf(project), (registry) =>
-    registry.all
-      .filter(({ name }) => name.startsWith(prefix))
-      .sort((a, b) => b.createdAt.localeCompare(a.createdAt))
-      .map((entry) => ({ key: identityOf(entry), entry, directory: registry.directory(entry) })),
-  );
+  return locateBranches(clusterOf(project))
+    .filter(({ key, entry }) => key !== MAIN && entry.name.startsWith(prefix))
+    .sort((a, b) => b.entry.createdAt.localeCompare(a.entry.createdAt));
 }
 
 /** The temporary copies whose commands were killed. A command has its database's turn until it has the copy's lock. */
@@ -143,8 +130,7 @@ export const appliedFile = ({ directory }: Project, key: string): string =>
 
 /** It includes what the data directory shows of them, so that a DROP DATABASE or an ALTER SYSTEM is noticed. */
 export function appliedText({ entry, directory }: Found, { allow, settings, databases }: Choices): string {
-  const inData = (name: string): string =>
-    path.join(currentDataDir(Cluster.use(directory, ({ manifest }) => manifest.computes[0]!.dir)), name);
+  const inData = (name: string): string => path.join(currentDataDir(primaryHere(directory).dir), name);
   const stored = settings && readIfThere(inData('postgresql.auto.conf'));
   const oids = databases && unlessAbsentNow(() => readdirSync(inData('base')).sort(), []);
   return JSON.stringify({ volumeId: entry.volumeId, allow, settings, databases, stored, oids });
@@ -168,18 +154,12 @@ export function lacksDestinations({ key, entry }: Found, allow: Choices['allow']
 export const databaseNameOf = ({ source }: Project, { database }: Branch): string =>
   database ?? (source ? DEFAULT_DATABASE : OWN_DATABASE);
 
-export function hasStorage(home: string): boolean {
-  return Cluster.use(home, ({ layout, manifest }) =>
-    manifest.storageNodes.some(({ id, dir }) => dir === '' || storagePid(layout, id) !== null),
-  );
-}
-
 /** The URL names the server's own port even while a gateway runs, so that it never changes. */
 export async function describe(
   { project, entry, directory }: Ready,
   { head }: Checkout,
 ): Promise<DevDatabase> {
-  const { volume, computes } = Cluster.read(directory);
+  const { volume, port } = primaryHere(directory);
   const ownPassword =
     entry.password &&
     (await import('../cluster/branches/passwords/own-password.js')).openPassword(
@@ -188,7 +168,7 @@ export async function describe(
     );
   const connection: Connection = {
     host: volume.network?.advertise ?? '127.0.0.1',
-    port: computes[0]!.port,
+    port,
     role: entry.password?.role ?? volume.superuser,
     password: ownPassword ?? (project.source ? null : project.password),
     database: databaseNameOf(project, entry),

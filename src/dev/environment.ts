@@ -1,7 +1,7 @@
 /** What a command gets from `aurora dev`: its variables, and a database that stays awake. */
 import { spawn } from 'node:child_process';
 import path from 'node:path';
-import { Cluster } from '../cluster/records/cluster.js';
+import { primaryHere } from '../cluster/computes/here.js';
 import { PLACEHOLDER, type Choices, type Variable } from './choices.js';
 import { markOf, type DevDatabase, type Ready } from './database.js';
 import { clusterOf } from './project.js';
@@ -36,7 +36,7 @@ export function environmentFor(ready: Ready, database: DevDatabase, choices: Cho
     ...valuesOf(database),
     ...chosenVariables(database, choices),
     ...(needsSocket && {
-      PGHOST: Cluster.use(clusterOf(ready.project), ({ manifest }) => manifest.volume.socketDir),
+      PGHOST: primaryHere(clusterOf(ready.project)).volume.socketDir,
     }),
     AURORA_HOME: database.directory,
     AURORA_DEV: markOf(ready),
@@ -52,9 +52,7 @@ export function environmentFor(ready: Ready, database: DevDatabase, choices: Cho
  * open session, that obstructs no DROP DATABASE, and follows the database through an undo.
  */
 export function keepAwake({ directory, links }: Ready, env: NodeJS.ProcessEnv): () => void {
-  const { suspendAfterMs } = Cluster.use(directory, ({ manifest }) =>
-    manifest.computeOptions(manifest.computes[0]!.name),
-  );
+  const { suspendAfterMs } = primaryHere(directory).options;
   if (!suspendAfterMs) return () => undefined;
   const visit = (): void => {
     const options = {

@@ -4,7 +4,7 @@ import path from 'node:path';
 import { inSession } from '../cluster/computes/own-session.js';
 import { sql } from '../cluster/computes/wire-sql.js';
 import { defaultServer } from '../cluster/default-server.js';
-import { Cluster } from '../cluster/records/cluster.js';
+import { primaryHere } from '../cluster/computes/here.js';
 import { lastingDir } from '../postgres/caches.js';
 import { isFetched, makeEnvironment } from '../postgres/conda.js';
 import { postgresOf } from '../postgres/install.js';
@@ -54,7 +54,7 @@ export async function programsWith(
 ): Promise<string | null> {
   const available = await availableIfLacking(root, links, wanted);
   if (!available) return null;
-  const volume = Cluster.use(root, ({ manifest }) => manifest.volume);
+  const { volume } = primaryHere(root);
   const { postgresMajor } = majorOf(volume);
   const { bindir, runAs } = await postgresOf(volume);
   const tool = !project.source && isFetched(bindir) ? condaTool() : null;

@@ -1,7 +1,7 @@
 /** Brings the records in Git and the names in the cluster up to date, and chooses the parent of a new database. */
 import { renameBranch } from '../cluster/branches/delete/delete.js';
 import { withSuffix } from '../cluster/branches/registry/names.js';
-import { BranchRegistry, MAIN, parentOf } from '../cluster/branches/registry/registry.js';
+import { creationOf, MAIN } from '../cluster/branches/registry/registry.js';
 import { readIfThere } from '../base/absent-files.js';
 import { shellWord } from '../base/shell-word.js';
 import { DbError } from '../base/errors.js';
@@ -86,10 +86,8 @@ async function recordByName(project: Project): Promise<Project> {
     );
     if (writtenFor === undefined) continue;
     const key = keyFor(writtenFor)!;
-    const { entry } = lookUp(home, key) ?? {};
-    const parent =
-      entry && BranchRegistry.use(home, ({ volumes, main }) => parentOf(volumes, entry, main.volumeId));
-    await writeClaim(project, head, { key, parent: keyOf(parent ?? null) ?? MAIN }, writtenFor);
+    const parent = branches.find((one) => one.key === lookUp(home, key)?.entry.parentBranchId);
+    await writeClaim(project, head, { key, parent: parent?.key ?? MAIN }, writtenFor);
   }
   return saveProject({ ...project, hasRecords: true });
 }
@@ -104,7 +102,7 @@ async function passOnDetached(project: Project, heads: readonly Head[]): Promise
     const found = claim && lookUp(clusterOf(project), claim.key);
     if (!found) continue;
     const lines = reflogLines(gitDir);
-    const since = Math.floor(Date.parse(found.entry.existsSince ?? found.entry.createdAt) / 1000);
+    const since = Math.floor(Date.parse(creationOf(found.entry)) / 1000);
     const heir = without.find((head) => {
       const origin = originOf(lines, head);
       if (origin?.checkedOutIn !== 'HEAD' || origin.seconds < since || !/^[0-9a-f]{40,}$/.test(origin.from))
@@ -190,7 +188,7 @@ function originDatabase(ownership: Ownership, gitBranch: string): Found | null {
   ).find((one) => databaseOf(ownership, one));
   if (latest === undefined) return null;
   // Others at the same commit are its children, which may have changed their databases already.
-  const since = ({ entry }: Found): string => entry.existsSince ?? entry.createdAt;
+  const since = ({ entry }: Found): string => creationOf(entry);
   return committedBranches(commonDir, `--points-at=refs/heads/${latest}`)
     .flatMap((one) => databaseOf(ownership, one) ?? [])
     .sort((a, b) => since(a).localeCompare(since(b)))[0]!;

@@ -2,13 +2,12 @@
 import { existsSync } from 'node:fs';
 import path from 'node:path';
 import { deleteBranch } from '../cluster/branches/delete/delete.js';
-import { identityOf, MAIN } from '../cluster/branches/registry/registry.js';
+import { MAIN } from '../cluster/branches/registry/registry.js';
 import { findProgram } from '../cluster/client-program.js';
 import { withUtf8 } from '../cluster/create/utf8.js';
 import { storeBindir } from '../cluster/daemons/start-needs.js';
 import { onlyWarnings } from '../cluster/operation/operation.js';
-import { Cluster } from '../cluster/records/cluster.js';
-import { branchLayouts, clusterLayout } from '../cluster/directory/layout.js';
+import { forgetStarts, markForDevelopment, suspendWhenIdle } from '../cluster/daemons/for-development.js';
 import { isUnfinishedCluster, removeUnfinishedCluster } from '../cluster/files/new-directory.js';
 import type { NewBranch, NewBranchOptions } from '../cluster/manager/branches.js';
 import { ClusterManager } from '../cluster/manager/manager.js';
@@ -22,7 +21,6 @@ import { CHOICES_FILE, type Choices } from './choices.js';
 import {
   abandonedCopies,
   branchesOf,
-  hasStorage,
   inheritedCopy,
   lacksChoices,
   lookUp,
@@ -50,7 +48,7 @@ import {
 } from './project.js';
 import { noteDetachedUse, readClaims, writeClaim } from './records.js';
 import { tryToCarry } from './unlogged.js';
-import { runsHere } from '../cluster/records/runs-here.js';
+import { hasStorage, runsHere } from '../cluster/computes/here.js';
 
 /** Sleep closes idle sessions, which should not happen during a short break. */
 const SUSPEND_AFTER_MS = 15 * 60_000;
@@ -123,7 +121,7 @@ async function createIfMissing(
     if (!allProjects().every(hasRepository))
       say('note: some clusters belong to repositories that are gone. List them with: aurora dev list --all');
   }
-  Cluster.use(root, ({ manifest }) => manifest.setSuspendAfter(manifest.computes[0]!.name, SUSPEND_AFTER_MS));
+  suspendWhenIdle(root, SUSPEND_AFTER_MS);
   return project;
 }
 
@@ -139,16 +137,14 @@ export async function startProject(project: Project, say: Say): Promise<Ownershi
 export async function startStorage(project: Project, say: Say): Promise<void> {
   const cluster = managerOf(project);
   const { root } = cluster;
-  if (!project.source && !project.hasRecords)
-    Cluster.use(root, ({ manifest }) => manifest.cluster.markForDevelopment());
+  if (!project.source && !project.hasRecords) markForDevelopment(root);
   if (!hasStorage(root)) {
     if (project.source)
       throw new DbError('CLUSTER_NOT_RUNNING', `cluster "${root}" is not running`, {
         hint: `Start it with: aurora start -D ${shellWord(root)}`,
       });
     // Otherwise the next undo on main would wait for every database that ran or slept before.
-    for (const branch of branchLayouts(clusterLayout(root)).filter(({ manifest }) => existsSync(manifest)))
-      Cluster.use(branch.root, ({ manifest }) => manifest.setAutostart(undefined));
+    forgetStarts(root);
     await cluster.storage.start(undefined, { progress: onlyWarnings(say), warn: say });
   }
   await finishReplacements(project, say);
@@ -201,7 +197,7 @@ async function withPrograms(project: Project, found: Found, choices: Choices, sa
   if (bindir !== null) {
     say("note: other Git branches' databases stop now, and run on that PostgreSQL from their next use on");
     await whileUnusable(project, ALL, () => managerOf(project).stop({ warn: say }));
-    await Cluster.use(root, ({ layout, manifest }) => storeBindir(layout, manifest, bindir));
+    await storeBindir(root, bindir);
     await startStorage(project, say);
     links = await start();
   }
@@ -244,7 +240,7 @@ async function createDatabase(
     await tryToCarry(original?.directory ?? null, made, say);
     const notice = made.notice.filter((line) => !isEmptiedNotice(line));
     for (const line of [`branch "${name}" created from "${from}"`, ...notice]) say(line);
-    const now = await record(identityOf(made.branch));
+    const now = await record(made.branch.identity ?? made.branch.volumeId);
     const isUsed = (found: Found): boolean =>
       isHelper(prefixOf(project), found.entry.name) ||
       now.claims.some(({ key }) => key === found.key) ||

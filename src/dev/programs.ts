@@ -5,7 +5,7 @@
 import { createHash } from 'node:crypto';
 import { existsSync, mkdtempSync, readdirSync, renameSync, rmSync, symlinkSync } from 'node:fs';
 import path from 'node:path';
-import { Cluster } from '../cluster/records/cluster.js';
+import { primaryHere } from '../cluster/computes/here.js';
 import { lastInstall } from '../compute/run/tried-postgres.js';
 import type { Project } from './project.js';
 
@@ -21,7 +21,7 @@ export const extensionMark = (links: string, name: string): string => path.join(
 
 /** Null if they have yet to be made. `root`: the directory of a branch, or of main. */
 export function readyLinks(project: Project, root: string): string | null {
-  const install = lastInstall(Cluster.use(root, ({ manifest }) => manifest.volume));
+  const install = lastInstall(primaryHere(root).volume);
   const links = install && linksOf(project, install.bindir);
   return links !== null && existsSync(links) ? links : null;
 }

@@ -1,6 +1,6 @@
 /** Finds the earlier states of a database, and the step that `undo` takes back. */
-import { BranchRegistry, MAIN, type Branch } from '../cluster/branches/registry/registry.js';
-import { branchDirectory } from '../cluster/directory/layout.js';
+import { locateBranches } from '../cluster/branches/list/located.js';
+import { directoryOf, MAIN, type Branch } from '../cluster/branches/registry/registry.js';
 import { DbError, isDbError } from '../base/errors.js';
 import { parseLsn, type Lsn } from '../engine/lsn.js';
 import { isAlive } from '../base/daemon/pid-file.js';
@@ -37,14 +37,14 @@ export interface Undoable {
 export class States {
   /** The oldest first, without replacements that have failed. */
   readonly steps: readonly Step[];
-  private readonly volumes: readonly Branch[];
+  private readonly located: readonly Found[];
   private readonly opened = new Map<string, Promise<VolumeHistory>>();
 
   private constructor(
     private readonly project: Project,
     private readonly database: Found,
   ) {
-    this.volumes = BranchRegistry.use(clusterOf(project), ({ main, all }) => [main, ...all]);
+    this.located = locateBranches(clusterOf(project));
     this.steps = readSteps(stepsDirectory(project, database.key)).filter(
       (step, i, all) =>
         !step.replaces ||
@@ -172,12 +172,12 @@ export class States {
   }
 
   private branchOf(volumeId: string): Branch | undefined {
-    return this.volumes.find((one) => one.volumeId === volumeId && one.state === 'ready');
+    return this.located.find(({ entry }) => entry.volumeId === volumeId && entry.state === 'ready')?.entry;
   }
 
   private historyOf(branch: Branch): Promise<VolumeHistory> {
     const home = clusterOf(this.project);
-    const root = branch.name === MAIN ? home : branchDirectory({ root: home }, branch.volumeId);
+    const root = branch.name === MAIN ? home : directoryOf(home, branch);
     const history = this.opened.get(branch.volumeId) ?? VolumeHistory.open(root);
     this.opened.set(branch.volumeId, history);
     return history;

@@ -2,7 +2,6 @@
 import type { CreatedBranch } from '../cluster/branches/create/create.js';
 import { inheritUnlogged } from '../cluster/branches/create/inherit-unlogged.js';
 import { renameBranch, setExpiration } from '../cluster/branches/delete/delete.js';
-import { identityOf } from '../cluster/branches/registry/registry.js';
 import { defaultServer } from '../cluster/default-server.js';
 import { clusterLayout } from '../cluster/directory/layout.js';
 import { lockSetUp } from '../cluster/directory/lock.js';
@@ -66,7 +65,7 @@ export async function temporaryCopy(
     },
   };
   const made = await createCopy(project, name, options, say);
-  const copy = { ...ready, ...lookUp(root, identityOf(made.branch))! };
+  const copy = { ...ready, ...lookUp(root, made.branch.identity ?? made.branch.volumeId)! };
   const { url, connection, isAttached } = await describe(copy, checkout);
   if (wanted.isEmpty) await makeEmpty(defaultServer(copy.directory)!, connection, isAttached);
   else if (!hasOwnRows) await tryToCarry(directory, made, say);

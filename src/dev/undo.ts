@@ -1,19 +1,19 @@
 /** Undo, checkpoints, rollback and reset: each gives a database a copy of another state, and keeps the previous one. */
 import { randomBytes } from 'node:crypto';
-import { rm } from 'node:fs/promises';
 import type { CreatedBranch } from '../cluster/branches/create/create.js';
 import { inheritUnlogged } from '../cluster/branches/create/inherit-unlogged.js';
 import { withPrivateServer } from '../cluster/branches/private-server.js';
 import { renameBranch, setExpiration } from '../cluster/branches/delete/delete.js';
 import { rootOfBranch } from '../cluster/branches/registry/branch-directory.js';
-import { BranchRegistry, MAIN } from '../cluster/branches/registry/registry.js';
+import { isShared } from '../cluster/branches/list/located.js';
+import { MAIN } from '../cluster/branches/registry/registry.js';
 import { inSession } from '../cluster/computes/own-session.js';
 import { sql } from '../cluster/computes/wire-sql.js';
 import { defaultServer } from '../cluster/default-server.js';
 import type { NewBranch } from '../cluster/manager/branches.js';
 import { Interrupt } from '../cluster/operation/interrupt.js';
 import { onlyWarnings } from '../cluster/operation/operation.js';
-import { Cluster } from '../cluster/records/cluster.js';
+import { removeCaches } from '../cluster/computes/here.js';
 import { restoreInPlace } from '../cluster/restore/in-place.js';
 import { restoreBranch } from '../cluster/restore/of-branch.js';
 import { DbError, errorMessage, isDbError, reworded } from '../base/errors.js';
@@ -420,24 +420,17 @@ async function replace(
   return id;
 }
 
-/** A state that others share pages with cannot expire as a branch does, so it is given up here. */
+/** A state that others share pages with cannot expire as a branch does, so it is deleted here. */
 async function limitStates({ project, key }: Ready, say: Say): Promise<void> {
   const root = clusterOf(project);
   let unshared = 0;
   for (const { entry, directory } of branchesOf(project, helperPrefix(prefixOf(project), 'state', key))) {
-    const { name, volumeId, expiresAt, isProtected } = entry;
-    const isShared = BranchRegistry.use(root, (registry) => registry.sharing(volumeId).length > 0);
-    const isOver = isShared ? Date.parse(expiresAt ?? '') < Date.now() : ++unshared > STATES_MAX;
+    const { name, expiresAt, isProtected } = entry;
+    const isOver = isShared(root, entry) ? Date.parse(expiresAt ?? '') < Date.now() : ++unshared > STATES_MAX;
     if (isOver && !isProtected) await deleteOwn(project, name, say);
     else if (expiresAt === null) {
       await removeCaches(directory);
       await setExpiration(root, name, new Date(Date.now() + KEPT_MS));
     }
   }
-}
-
-/** The cache of a stopped compute may be as large as the database. */
-async function removeCaches(directory: string): Promise<void> {
-  for (const { dir } of Cluster.use(directory, ({ manifest }) => manifest.computes))
-    await rm(dir, { recursive: true, force: true });
 }

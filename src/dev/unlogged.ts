@@ -8,7 +8,7 @@ import { inSession, ownSession } from '../cluster/computes/own-session.js';
 import { copyBetween, sql } from '../cluster/computes/wire-sql.js';
 import { withNodes } from '../cluster/connections/node-clients.js';
 import { defaultServer } from '../cluster/default-server.js';
-import { runsHere } from '../cluster/records/runs-here.js';
+import { runsHere } from '../cluster/computes/here.js';
 import { errorMessage, isDbError, reworded } from '../base/errors.js';
 import { quoted } from '../engine/copies/unlogged.js';
 import { parseLsn, type Lsn } from '../engine/lsn.js';

@@ -9,7 +9,7 @@ import { destroyCluster, placesOf } from '../cluster/destroy.js';
 import { ClusterManager } from '../cluster/manager/manager.js';
 import { unlessAbsent } from '../base/absent-files.js';
 import { DbError, fallBackTo, isDbError } from '../base/errors.js';
-import { branchesOf, hasStorage, isTemporary, lookUp, type Found } from './database.js';
+import { branchesOf, isTemporary, lookUp, type Found } from './database.js';
 import type { Checkout } from './git.js';
 import { ALL, whileAlone, whileUnusable } from './locks.js';
 import { gitBranchOf, isHelper, KEPT_SUFFIX } from './names.js';
@@ -35,7 +35,7 @@ import {
 } from './project.js';
 import { readClaims, writeClaim } from './records.js';
 import { stepsDirectory } from './steps.js';
-import { runsHere } from '../cluster/records/runs-here.js';
+import { hasStorage, runsHere } from '../cluster/computes/here.js';
 
 export interface DevBranch extends ListedBranch {
   /** Null if it is gone, and for a work tree whose HEAD is detached. */

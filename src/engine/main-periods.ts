@@ -3,7 +3,7 @@
 export type MainReason = 'creation' | 'restore' | 'undo-restore' | 'upgrade' | 'undo-upgrade' | 'rewind';
 
 /** It lasts until the next one begins. */
-export interface MainPeriod {
+export interface Period<Reason> {
   /** Null: not known, because an earlier release has kept no record. */
   readonly volumeId: string | null;
   /** ISO 8601. */
@@ -11,10 +11,12 @@ export interface MainPeriod {
   /** The end of the volume's WAL at that time. Releases up to 0.7 do not record it. */
   readonly lsn?: string | undefined;
   /** Why the volume became main; null: not known. */
-  readonly reason: MainReason | null;
+  readonly reason: Reason | null;
   /** Its major version of PostgreSQL; null: not known. */
   readonly postgresMajor: number | null;
 }
+
+export type MainPeriod = Period<MainReason>;
 
 /** The period of a time, in microseconds since 1970. An imported or restored volume also has times before the first. */
 export function periodAt(history: readonly MainPeriod[], micros: bigint): MainPeriod {

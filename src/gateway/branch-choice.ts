@@ -16,7 +16,7 @@ export interface KnownBranch {
   readonly volumeId: string;
   readonly isMain: boolean;
   /** It is the previous state of a branch, which has given its ports to the present one. */
-  readonly isPutAside: boolean;
+  readonly isKept: boolean;
 }
 
 /** One way in which a client names a branch. */
@@ -142,12 +142,12 @@ function meaningsOf(branches: readonly KnownBranch[], { by, text }: Naming): Kno
  * `ownPorts` lists the ports of the branch's computes on this host.
  */
 export function isOwnServer(
-  { isPutAside }: Pick<KnownBranch, 'isPutAside'>,
+  { isKept }: Pick<KnownBranch, 'isKept'>,
   { isAtActivator }: Pick<Routing, 'isAtActivator'>,
   { port }: Pick<Target, 'port'>,
   ownPorts: () => readonly number[],
 ): boolean {
-  return !isPutAside || !isAtActivator || ownPorts().includes(port);
+  return !isKept || !isAtActivator || ownPorts().includes(port);
 }
 
 /**

@@ -50,7 +50,7 @@ import type { BranchStatus, NodeStatus } from './node-status.js';
 /** The receiver validates it: archive/settings.ts. */
 export type BackupSettingsJson = Readonly<Record<string, unknown>>;
 
-export const PROTOCOL_VERSION = 4;
+export const PROTOCOL_VERSION = 5;
 export const OTHER_PROTOCOL_HINT =
   'Stop the cluster on all its hosts, with "aurora stop -D DIR" or by stopping its service. Install the same release on each, and start it again. Its data is kept.';
 export const HEADER_BYTES = 12;

@@ -11,7 +11,7 @@ import path from 'node:path';
 import { text } from 'node:stream/consumers';
 import { load } from 'js-yaml';
 import { listSetting, numberSetting } from '../../bench/benchmark.js';
-import { BranchRegistry, type Branch } from '../../src/cluster/branches/registry/registry.js';
+import { readRegistry, type Branch } from '../../src/cluster/branches/registry/registry.js';
 import { processesWith } from '../commands/cli.js';
 import { ApiServer } from '../helpers/api-server.js';
 import { eventually } from '../helpers/cluster.js';
@@ -48,7 +48,8 @@ const hosts = await Hosts.create(2);
 const interrupted = (): void => void hosts.destroy().finally(() => process.exit(1));
 process.once('SIGINT', interrupted).once('SIGTERM', interrupted);
 const home = hosts.directory(SERVER);
-const stored = (): Branch[] => BranchRegistry.use(home, ({ volumes }) => volumes);
+const stored = () =>
+  readRegistry(home).stored.map((one) => ({ ...one, name: one.branch?.name ?? one.volumeId }));
 
 /** Runs the steps as GitHub does: each in a shell of its own, with the variables that earlier ones have added. */
 async function runJob(number: number, api: string, key: string, ca: string): Promise<void> {

@@ -11,7 +11,7 @@ import type { BranchObject, EndpointObject, ProjectObject } from '../../src/api/
 import type { Shape } from '../../src/api/server/nulls.js';
 import { serveApi, type ServeOptions } from '../../src/api/server/serve.js';
 import type { ApiKeys } from '../../src/api/store/keys.js';
-import { BranchRegistry } from '../../src/cluster/branches/registry/registry.js';
+import { updateRegistry } from '../../src/cluster/branches/registry/registry.js';
 import { clusterLayout } from '../../src/cluster/directory/layout.js';
 import { Manifest } from '../../src/cluster/records/manifest.js';
 import { ClusterManager } from '../../src/cluster/manager/manager.js';
@@ -113,13 +113,17 @@ describe('the API server', function () {
       [{ id: '1', host: '127.0.0.1', port: await freePort(), dir: temp.path('node') }],
       { name: 'compute1', role: 'primary', port: await freePort(), dir: temp.path('compute') },
     );
-    const origin = { parentId: 'vol', lsn: '0/1000000', committedAt: null, createdAt, expiresAt: null };
-    const entry = { ...origin, isProtected: false, state: 'ready' } as const;
-    BranchRegistry.use(temp.dir, (registry) => {
-      registry.add({ ...entry, name: 'staging', volumeId: 'v1', isProtected: true });
-      registry.add({ ...entry, name: 'kept', volumeId: 'v2', keptAt: createdAt });
-      registry.add({ ...entry, name: 'dev', volumeId: 'v3' });
-      registry.add({ ...entry, name: 'masked', volumeId: 'v4', initSqlDigest: 'digest' });
+    const origin = { lsn: '0/1000000', committedAt: null, createdAt, state: 'ready' } as const;
+    updateRegistry(temp.dir, (registry) => {
+      registry.add({ ...origin, parentId: 'vol', volumeId: 'v2' }, { name: 'next' });
+      registry.replace('main', 'v2', { aside: 'kept', reason: 'restore' });
+      registry.replace('main', 'vol', { aside: 'kept-again', reason: 'undo-restore' });
+      registry.changeBranch('v2', { name: 'kept' });
+      registry.changeBranch('vol', { settingsFrom: undefined });
+      const ofMain = { ...origin, parentId: 'vol' };
+      registry.add({ ...ofMain, volumeId: 'v1' }, { name: 'staging', isProtected: true });
+      registry.add({ ...ofMain, volumeId: 'v3' }, { name: 'dev' });
+      registry.add({ ...ofMain, volumeId: 'v4', hasMask: true }, { name: 'masked', initSqlDigest: 'digest' });
     });
     for (const one of await new ClusterManager(temp.dir).branches.entries())
       branches.set(one.name, { id: idOf(one), label: one.label });

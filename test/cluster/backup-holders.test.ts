@@ -1,16 +1,14 @@
 /** The volumes whose backups have an earlier moment of a branch. */
 import assert from 'node:assert/strict';
-import type { Branch } from '../../src/cluster/branches/registry/registry.js';
 import { holdersOf } from '../../src/cluster/point-in-time/backup-source.js';
 import { formatLsn } from '../../src/engine/lsn.js';
 import { parseMoment } from '../../src/engine/moment.js';
+import { earlier, registryOf } from '../helpers/registry.js';
 
 const at = (time: string): string => `2026-02-01T${time}:00.000Z`;
 
-function volume(name: string, parentId: string, lsn: string, committed: string, created: string): Branch {
-  const times = { committedAt: at(committed), createdAt: at(created), expiresAt: null };
-  return { name, volumeId: name, parentId, lsn, ...times, isProtected: false, state: 'ready' };
-}
+const volume = (name: string, parentId: string, lsn: string, committed: string, created: string) =>
+  earlier(name, parentId, 1, { lsn, committedAt: at(committed), createdAt: at(created) });
 
 const VOLUMES = [
   volume('main', '', '0/0', '08:00', '08:00'),
@@ -22,8 +20,9 @@ const VOLUMES = [
 ];
 
 const holders = (name: string, moment: string): string[] =>
-  holdersOf(VOLUMES, name, parseMoment(moment, new Date())).map(({ volumeId, moment: there }) =>
-    there.kind === 'lsn' ? `${volumeId}@${formatLsn(there.lsn)}` : volumeId,
+  holdersOf(registryOf(...VOLUMES), name, parseMoment(moment, new Date())).map(
+    ({ volumeId, moment: there }) =>
+      there.kind === 'lsn' ? `${volumeId}@${formatLsn(there.lsn)}` : volumeId,
   );
 
 describe('the holders of a moment', () => {
@@ -46,7 +45,7 @@ describe('the holders of a moment', () => {
   it('change at the microsecond of the last commit before the branch point', () => {
     const volumes = [VOLUMES[0]!, { ...VOLUMES[1]!, committedAt: '2026-02-01T10:00:00.000042Z' }];
     const first = (time: string): string =>
-      holdersOf(volumes, 'dev', parseMoment(time, new Date()))[0]!.volumeId;
+      holdersOf(registryOf(...volumes), 'dev', parseMoment(time, new Date()))[0]!.volumeId;
     assert.deepEqual(
       [first('2026-02-01T10:00:00.000041Z'), first('2026-02-01T10:00:00.000042Z')],
       ['main', 'dev'],

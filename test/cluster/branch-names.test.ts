@@ -28,7 +28,7 @@ describe('the name of a branch', () => {
   });
 
   it('is not one by which clients reach main or another branch', () => {
-    const label = labelOf({ name: 'dev', volumeId: randomUUID() });
+    const label = labelOf({ id: randomUUID() });
     for (const name of ['Main', 'MAIN', 'ep-main', 'EP-Main', 'main@0/1A', MAIN_ID, label, `${label}-pooler`])
       assert.throws(() => assertBranchName(name), { code: 'USAGE_BRANCH_NAME', message: /reserved/ }, name);
     for (const name of ['main2', 'fix/Main', 'ep-12', 'domain@x']) assertBranchName(name);
@@ -52,10 +52,8 @@ describe('the name of a branch', () => {
   });
 
   it('has no part in its label', () => {
-    const [first, second] = ['0a1b2c3d-4e5f-4000-8000-000000000000', 'ffffffff-ffff-4000-8000-000000000000'];
-    assert.equal(labelOf({ name: 'feature/x#1', volumeId: first }), 'ep-0a1b2c3d-4e5f');
-    assert.equal(labelOf({ name: 'renamed', volumeId: second, identity: first }), 'ep-0a1b2c3d-4e5f');
-    assert.equal(labelOf({ name: 'main', volumeId: second }), 'ep-main');
+    assert.equal(labelOf({ id: '0a1b2c3d-4e5f-4000-8000-000000000000' }), 'ep-0a1b2c3d-4e5f');
+    assert.equal(labelOf({ id: 'main' }), 'ep-main');
   });
 });
 

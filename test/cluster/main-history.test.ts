@@ -1,34 +1,18 @@
 /** Main's history from the entries of the registry, also where an earlier release has recorded none. */
 import assert from 'node:assert/strict';
-import {
-  beforeUpgrade,
-  mainHistory,
-  type HistoryEntry,
-} from '../../src/cluster/branches/registry/main-history.js';
+import { beforeUpgrade } from '../../src/cluster/upgrade/before-upgrade.js';
 import type { MainPeriod } from '../../src/engine/main-periods.js';
+import { day, earlier as entry, registryOf, type EarlierRecord } from '../helpers/registry.js';
 
-const day = (n: number): string => `2026-01-0${n}T00:00:00.000Z`;
-const entry = (
-  volumeId: string,
-  parentId: string,
-  made: number,
-  more: Partial<HistoryEntry> = {},
-): HistoryEntry => ({
-  volumeId,
-  parentId,
-  createdAt: day(made),
-  postgresMajor: 17,
-  ...more,
-});
-const wasMain = (since: number, until?: number): Partial<HistoryEntry> => ({
+const wasMain = (since: number, until?: number): Partial<EarlierRecord> => ({
   updatedAt: day(since),
   keptAt: until === undefined ? undefined : day(until),
 });
 /** Main's entry is the last. */
-const told = (...volumes: HistoryEntry[]): string[] =>
-  mainHistory(volumes, volumes.at(-1)!).map(
-    ({ volumeId, since, reason }) => `${since[9]} ${volumeId} ${reason}`,
-  );
+const withMain = (...records: EarlierRecord[]) =>
+  registryOf(...records.with(-1, { ...records.at(-1)!, name: 'main' }));
+const told = (...records: EarlierRecord[]): string[] =>
+  withMain(...records).history.map(({ volumeId, since, reason }) => `${since[9]} ${volumeId} ${reason}`);
 
 describe("main's history", () => {
   const first = entry('a', '', 1, { keptAt: day(2) });
@@ -36,19 +20,23 @@ describe("main's history", () => {
   const upgraded = entry('c', 'init', 3, { ...wasMain(4), postgresMajor: 18 });
 
   it('of a cluster that never changed has one period', () => {
-    const main = entry('a', '', 1);
-    assert.deepEqual(mainHistory([], main), [
-      { volumeId: 'a', since: day(1), reason: 'creation', postgresMajor: 17 },
+    assert.deepEqual(registryOf().history, [
+      { volumeId: 'first', since: day(1), reason: 'creation', postgresMajor: 17 },
     ]);
   });
 
   it('is reconstructed from kept and given-up states, so an undo does not take an older one', () => {
     const givenUp = entry('b', 'a', 2, { updatedAt: day(2), existsSince: day(4), isGivenUp: true });
     assert.deepEqual(told(first, givenUp, init, upgraded), ['1 a creation', '2 b null', '4 c upgrade']);
-    assert.deepEqual(beforeUpgrade([first, givenUp, init, upgraded], upgraded), {
+    assert.deepEqual(beforeUpgrade(withMain(first, givenUp, init, upgraded)), {
       volumeId: 'b',
       until: day(4),
     });
+  });
+
+  it('has no period for a deleted state of another branch', () => {
+    const state = entry('x', 'b', 3, { existsSince: day(4), identity: 'y', isGivenUp: true });
+    assert.deepEqual(told(first, state, entry('b', 'a', 2, wasMain(2))), ['1 a creation', '2 b null']);
   });
 
   it('has a gap where an undo has overwritten the times, or a state was deleted', () => {
@@ -68,8 +56,8 @@ describe("main's history", () => {
     // The deleted volume b may have been main in the gap, with commits that a lacks.
     const volumes = [first, init, upgraded];
     assert.deepEqual(told(...volumes), ['1 a creation', '2 null null', '4 c null']);
-    assert.equal(beforeUpgrade(volumes, upgraded), null);
-    assert.equal(beforeUpgrade([first, { ...init, parentId: 'a' }, upgraded], upgraded)?.volumeId, 'a');
+    assert.equal(beforeUpgrade(withMain(...volumes)), null);
+    assert.equal(beforeUpgrade(withMain(first, { ...init, parentId: 'a' }, upgraded))?.volumeId, 'a');
   });
 
   it('continues a record with the changes that an earlier release has made since', () => {

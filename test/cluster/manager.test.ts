@@ -3,7 +3,7 @@ import assert from 'node:assert/strict';
 import { mkdirSync, mkdtempSync, readdirSync, readFileSync, rmSync, writeFileSync } from 'node:fs';
 import os from 'node:os';
 import path from 'node:path';
-import { BranchRegistry } from '../../src/cluster/branches/registry/registry.js';
+import { updateRegistry } from '../../src/cluster/branches/registry/registry.js';
 import { clusterLayout } from '../../src/cluster/directory/layout.js';
 import { Interrupt } from '../../src/cluster/operation/interrupt.js';
 import { Manifest } from '../../src/cluster/records/manifest.js';
@@ -45,9 +45,9 @@ describe('the errors of a cluster manager', function () {
         dir: path.join(root, 'compute'),
       },
     );
-    const origin = { parentId: 'vol', lsn: '0/1000000', committedAt: null, createdAt, expiresAt: null };
-    BranchRegistry.use(root, (registry) =>
-      registry.add({ ...origin, name: 'dev', volumeId: 'dev-volume', isProtected: true, state: 'ready' }),
+    const origin = { parentId: 'vol', lsn: '0/1000000', committedAt: null, createdAt };
+    updateRegistry(root, (registry) =>
+      registry.add({ ...origin, volumeId: 'dev-volume', state: 'ready' }, { name: 'dev', isProtected: true }),
     );
     cluster = new ClusterManager(root);
   });

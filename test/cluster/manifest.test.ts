@@ -1,7 +1,7 @@
 /** A manifest puts the records of the cluster and of the served volume together. No daemon runs here. */
 import assert from 'node:assert/strict';
 import { existsSync, mkdirSync, readdirSync } from 'node:fs';
-import { BranchRegistry } from '../../src/cluster/branches/registry/registry.js';
+import { readRegistry, updateRegistry } from '../../src/cluster/branches/registry/registry.js';
 import { Cluster } from '../../src/cluster/records/cluster.js';
 import { branchDirectory, clusterLayout } from '../../src/cluster/directory/layout.js';
 import { RecordFile } from '../../src/cluster/records/record-file.js';
@@ -20,7 +20,7 @@ describe('the manifest of a cluster that was restored in place', function () {
     remove = temp.remove;
     cluster = Cluster.open(await unpackCluster('c693643-restored', temp.dir));
     firstId = cluster.manifest.cluster.firstVolume.volumeId;
-    mainId = BranchRegistry.use(cluster.layout.root, ({ main }) => main.volumeId);
+    mainId = readRegistry(cluster.layout.root).main.volumeId;
   });
   after(async () => {
     cluster.manifest.close();
@@ -79,12 +79,12 @@ describe('the manifest of a cluster that was restored in place', function () {
   });
 
   it('follows main while it is open', () => {
-    const dev = BranchRegistry.use(cluster.layout.root, (registry) => {
-      const next = registry.get('dev');
-      registry.setMain(next, 'aside', 'restore');
-      assert.equal(registry.get('aside').volumeId, mainId);
-      return next;
-    });
+    const { root } = cluster.layout;
+    const dev = readRegistry(root).get('dev');
+    updateRegistry(root, (registry) =>
+      registry.replace('main', dev.volumeId, { aside: 'aside', reason: 'restore' }),
+    );
+    assert.equal(readRegistry(root).get('aside').volumeId, mainId);
     assert.equal(cluster.manifest.volume.volumeId, dev.volumeId);
   });
 });

@@ -73,7 +73,7 @@ for (const { name, storedFormat, unlogged } of STORED)
         const format = db.prepare('select format from volume').pluck();
         await aurora(['status', '-D', root]);
         assert.equal(format.get(), storedFormat);
-        db.exec('update volume set format = 12');
+        db.exec('update volume set format = 13');
         assert.match(
           (await aurora(['start', '-D', root])).stderr,
           /has format 12, this release reads up to 11/,

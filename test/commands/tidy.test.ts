@@ -45,12 +45,24 @@ const BESIDE_FACADE = new Set([
 const isGateway = (file: string): boolean => /^(commands|src\/cli)\/gateway\b/.test(file);
 
 /** These directories of src call operations of src/cluster, and leave its records and directories to them. */
-const CALLERS = ['serve', 'api'];
+const CALLERS = ['serve', 'api', 'dev'];
 const INSIDE_CLUSTER = /^src\/cluster\/(records|directory|files)\//;
 /** Their imports for which an operation would only add lines. This list may only shrink. */
 const REACHING_IN = [
   'src/api/server/serve.ts -> src/cluster/directory/layout.ts',
   'src/api/server/serve.ts -> src/cluster/directory/lock.ts',
+  'src/dev/database.ts -> src/cluster/directory/installation.ts',
+  'src/dev/database.ts -> src/cluster/directory/layout.ts',
+  'src/dev/database.ts -> src/cluster/directory/lock.ts',
+  'src/dev/env-file.ts -> src/cluster/directory/place.ts',
+  'src/dev/locks.ts -> src/cluster/directory/layout.ts',
+  'src/dev/locks.ts -> src/cluster/directory/lock.ts',
+  'src/dev/locks.ts -> src/cluster/files/new-directory.ts',
+  'src/dev/prepare.ts -> src/cluster/files/new-directory.ts',
+  'src/dev/project.ts -> src/cluster/directory/layout.ts',
+  'src/dev/project.ts -> src/cluster/files/new-directory.ts',
+  'src/dev/temporary.ts -> src/cluster/directory/layout.ts',
+  'src/dev/temporary.ts -> src/cluster/directory/lock.ts',
   'src/serve/forming/peers.ts -> src/cluster/records/known-hosts.ts',
   'src/serve/host/gateway.ts -> src/cluster/directory/layout.ts',
 ];

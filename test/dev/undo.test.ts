@@ -2,7 +2,7 @@
 import assert from 'node:assert/strict';
 import { existsSync, readFileSync, writeFileSync } from 'node:fs';
 import path from 'node:path';
-import { BranchRegistry } from '../../src/cluster/branches/registry/registry.js';
+import { readRegistry } from '../../src/cluster/branches/registry/registry.js';
 import { isHeld } from '../../src/cluster/directory/lock.js';
 import type { DevDatabase } from '../../src/dev/database.js';
 import { openSqlite } from '../../src/base/sqlite.js';
@@ -34,13 +34,11 @@ describe('the earlier states of aurora dev', function () {
     const { stdout } = await user.run('cd shop && aurora dev status --json');
     return (JSON.parse(stdout) as DevStatus).databases.map(({ branch, state }) => `${branch} ${state}`);
   };
-  const ancestors = (name: string): number =>
-    BranchRegistry.use(cluster, ({ volumes }) => {
-      const above = (id: string): number =>
-        1 +
-        (volumes.filter(({ volumeId }) => volumeId === id).map(({ parentId }) => above(parentId))[0] ?? 0);
-      return above(volumes.find((one) => one.name === name)!.parentId);
-    });
+  const ancestors = (name: string): number => {
+    const registry = readRegistry(cluster);
+    const above = (id: string): number => (id ? 1 + above(registry.entry(id)!.parentId) : 0);
+    return above((registry.find(name) ?? registry.main).parentId);
+  };
 
   before(async () => {
     user = await developer();
@@ -307,7 +305,7 @@ describe('the earlier states of aurora dev', function () {
       '20',
     );
     await must('git switch -q main', 'git branch -qD taxes', 'aurora dev prune');
-    const left = BranchRegistry.use(cluster, ({ volumes }) => volumes.map(({ name }) => name));
+    const left = readRegistry(cluster).stored.map(({ branch, volumeId }) => branch?.name ?? volumeId);
     assert.deepEqual(
       left.filter((name) => !name.startsWith('git/.state-main/')),
       ['git/other', 'main'],
@@ -382,19 +380,13 @@ describe('the earlier states of aurora dev', function () {
       await must('mkdir ../other/sub', 'cd ../other/sub', 'aurora dev -- printenv DB_NAME'),
       'app',
     );
-    assert.deepEqual(
-      BranchRegistry.use(cluster, (registry) => registry.get('git/other').allowedDestinations),
-      ['db.example.org:5432'],
-    );
+    assert.deepEqual(readRegistry(cluster).get('git/other').allowedDestinations, ['db.example.org:5432']);
     const SHADOW_URL = 'postgres://${PGUSER}:${PGPASSWORD}@${PGHOST}:${PGPORT}/shadow';
     const settings = { work_mem: '7MB', max_connections: 77 };
     choose({ settings, databases: ['shadow'], variables: { SHADOW_URL } });
     const show = `aurora dev -- sh -c 'psql -Atc "select current_database()" -c "show work_mem" -c "show max_connections" $SHADOW_URL'`;
     assert.equal(await must('cd ../other', show), 'shadow\n7MB\n77');
-    assert.equal(
-      BranchRegistry.use(cluster, (registry) => registry.get('git/other').allowedDestinations),
-      undefined,
-    );
+    assert.equal(readRegistry(cluster).get('git/other').allowedDestinations, undefined);
     assert.equal(
       await must('cd ../other', show.replace(' -- ', ' --temporary --empty -- ')),
       'shadow\n7MB\n77',

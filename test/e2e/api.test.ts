@@ -18,7 +18,7 @@ import type {
 import { openApiDatabase } from '../../src/api/store/database.js';
 import { Operations } from '../../src/api/store/operations.js';
 import { INIT_SQL_BYTES_MAX } from '../../src/cluster/branches/init-sql/stored-script.js';
-import { BranchRegistry, type Branch } from '../../src/cluster/branches/registry/registry.js';
+import { readRegistry, updateRegistry } from '../../src/cluster/branches/registry/registry.js';
 import { whileChanging } from '../../src/cluster/directory/lock.js';
 import { ClusterManager } from '../../src/cluster/manager/manager.js';
 import { freePort } from '../../src/cluster/ports.js';
@@ -54,7 +54,11 @@ describe('the HTTP API', function () {
   let url: string;
   let branch: string;
 
-  const stored = (): Branch[] => BranchRegistry.use(cluster.layout.root, ({ volumes }) => volumes);
+  const stored = () =>
+    readRegistry(cluster.layout.root).stored.map((one) => ({
+      ...one,
+      name: one.branch?.name ?? one.volumeId,
+    }));
 
   async function ask<T>(key: string, request: string, expected: number, body?: object): Promise<T> {
     const [method, place] = request.split(' ') as [string, string];
@@ -369,8 +373,8 @@ describe('the HTTP API', function () {
     const db = openApiDatabase(root);
     new Operations(db).begin({ keyId: 1, action: 'delete_timeline', branchName: 'half', branchId: null });
     db.close();
-    BranchRegistry.use(root, (registry) =>
-      registry.change([{ volumeId: registry.get('half').volumeId, state: 'deleting' }]),
+    updateRegistry(root, (registry) =>
+      registry.changeVolume(registry.get('half').volumeId, { state: 'deleting' }),
     );
 
     // The rest of the deletion waits for this lock.

@@ -6,7 +6,7 @@ import { openCatalog } from '../../src/archive/catalog.js';
 import { writeVolumeFacts } from '../../src/archive/format/volume.js';
 import { configureBackup } from '../../src/cluster/backup/configure.js';
 import { ClusterManager } from '../../src/cluster/manager/manager.js';
-import { BranchRegistry } from '../../src/cluster/branches/registry/registry.js';
+import { readRegistry } from '../../src/cluster/branches/registry/registry.js';
 import { freePort } from '../../src/cluster/ports.js';
 import { ASK_TIMEOUT_MS, withNodes } from '../../src/cluster/connections/node-clients.js';
 import { aurora } from '../commands/cli.js';
@@ -74,7 +74,7 @@ describe('e2e: the chain of backups', function () {
     await run(root, ['branch', 'create', 'next']);
     await insert('mistake');
     // The new main cannot write pages.
-    const { volumeId } = BranchRegistry.use(root, (registry) => registry.get('next'));
+    const { volumeId } = readRegistry(root).get('next');
     const packs = path.join(beside('backups'), volumeId, 'packs');
     mkdirSync(path.dirname(packs));
     writeFileSync(packs, '');
@@ -83,7 +83,7 @@ describe('e2e: the chain of backups', function () {
     assert.doesNotMatch(await run(root, ['restore', '--to', 'next'], 0, fast), /warning/);
     await insert('restored');
     restoredAt = await value('select now()::text');
-    const { since } = BranchRegistry.use(root, ({ history }) => history.at(-1)!);
+    const { since } = readRegistry(root).history.at(-1)!;
     assert.ok(Date.parse(since) < Date.parse(restoredAt), since);
     await insert('last');
     assert.doesNotMatch(await run(root, ['stop']), /warning/);
@@ -133,7 +133,7 @@ describe('e2e: the chain of backups', function () {
     // It may as well have been moved, and the backups have nothing but its own commits.
     assert.match(await run(root, ['backup', 'list']), /restores from[^]*warning: .* another copy/);
     assert.match(await run(root, ['backup', 'verify']), /are intact[^]*warning: .* another copy/);
-    const kept = BranchRegistry.use(root, ({ all }) => all[0]!.name);
+    const kept = readRegistry(root).all[0]!.name;
     assert.match(await run(root, ['restore', '--to', kept]), /warning: .* belong to another copy/);
     await run(root, ['stop']);
     rmSync(root, { recursive: true });

@@ -6,7 +6,7 @@ import { mkdirSync } from 'node:fs';
 import net from 'node:net';
 import path from 'node:path';
 import pg from 'pg';
-import { BranchRegistry } from '../../src/cluster/branches/registry/registry.js';
+import { readRegistry } from '../../src/cluster/branches/registry/registry.js';
 import { defaultServer } from '../../src/cluster/default-server.js';
 import { mustRun } from '../commands/cli.js';
 import { eventually, PATIENCE_MS, TestCluster } from '../helpers/cluster.js';
@@ -250,10 +250,7 @@ describe('a copy of a database that uses other servers', function () {
 
   it('does not restrict a restore that becomes main, but the state that it keeps', async () => {
     const { keptAs } = await cluster.manager.restore('former');
-    assert.equal(
-      BranchRegistry.use(cluster.layout.root, ({ main }) => main.allowedDestinations),
-      undefined,
-    );
+    assert.equal(readRegistry(cluster.layout.root).main.allowedDestinations, undefined);
     assert.equal(await eventually('the worker has tried', () => ask(at(cluster.port), CALLED)), 'connected');
     await assert.rejects(ask(at(cluster.port), 'select bill()'), /server closed the connection/);
     ofMain = calls.length;

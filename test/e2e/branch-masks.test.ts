@@ -4,7 +4,7 @@ import { existsSync, mkdirSync } from 'node:fs';
 import path from 'node:path';
 import pg from 'pg';
 import { runInitSql } from '../../src/cluster/branches/init-sql/run.js';
-import { BranchRegistry } from '../../src/cluster/branches/registry/registry.js';
+import { updateRegistry } from '../../src/cluster/branches/registry/registry.js';
 import { urlsOf } from '../../src/cluster/branches/url.js';
 import { defaultServer } from '../../src/cluster/default-server.js';
 import type { Branches } from '../../src/cluster/manager/branches.js';
@@ -302,9 +302,11 @@ describe('a masked branch', function () {
     ]);
     assert.match(stdout, /^role: the URL of a masked branch names no superuser; .* preview --role ROLE$/m);
     // As an earlier release has allowed.
-    BranchRegistry.use(cluster.layout.root, (registry) =>
-      registry.apply({ put: [{ ...registry.get('preview'), name: 'Main' }], gone: [] }),
-    );
+    updateRegistry(cluster.layout.root, (registry) => {
+      registry.stored = registry.stored.map((one) =>
+        one.branch?.name === 'preview' ? { ...one, branch: { ...one.branch, name: 'Main' } } : one,
+      );
+    });
     const initSql = `update person set email = 'masked'`;
     await assert.rejects(branches.reset('masked', { initSql }), { hint: /--preserve-under-name/ });
     const lines: string[] = [];

@@ -7,7 +7,7 @@ import { createBranch, makeFrom } from '../../src/cluster/branches/create/create
 import { Cluster } from '../../src/cluster/records/cluster.js';
 import { renameBranch, setExpiration } from '../../src/cluster/branches/delete/delete.js';
 import type { ListedBranch } from '../../src/cluster/branches/list/list.js';
-import { BranchRegistry } from '../../src/cluster/branches/registry/registry.js';
+import { readRegistry, updateRegistry } from '../../src/cluster/branches/registry/registry.js';
 import { ensureRunning } from '../../src/cluster/branches/start.js';
 import { whileResetting } from '../../src/cluster/directory/lock.js';
 import { freePort } from '../../src/cluster/ports.js';
@@ -34,8 +34,7 @@ describe('a branch in use', function () {
   const onBranch = (...args: string[]): Promise<string> => run(...args, '--branch', name);
   const status = async (): Promise<ClusterReport> =>
     JSON.parse(await onBranch('status', '--json')) as ClusterReport;
-  const names = (): string[] =>
-    BranchRegistry.use(cluster.layout.root, ({ all }) => all.map((branch) => branch.name));
+  const names = (): string[] => readRegistry(cluster.layout.root).all.map((branch) => branch.name);
   const ask = async (where: pg.ClientConfig, text: string): Promise<unknown[]> => {
     const client = new pg.Client(where);
     await client.connect();
@@ -209,8 +208,8 @@ describe('a branch in use', function () {
     await run('branch', 'create', 'due', '--no-compute');
     assert.equal(await run('branch', 'expire'), '');
     // A node would notice only what a command has recorded.
-    BranchRegistry.use(cluster.layout.root, (registry) =>
-      registry.change([{ volumeId: registry.find('due')!.volumeId, expiresAt: new Date(0).toISOString() }]),
+    updateRegistry(cluster.layout.root, (registry) =>
+      registry.changeBranch(registry.get('due').volumeId, { expiresAt: new Date(0).toISOString() }),
     );
     assert.equal(await run('branch', 'expire'), 'branch "due" deleted');
     assert.ok(!names().includes('due'));

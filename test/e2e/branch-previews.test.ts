@@ -15,7 +15,7 @@ import path from 'node:path';
 import { promisify } from 'node:util';
 import pg from 'pg';
 import { discardBranch } from '../../src/cluster/branches/delete/delete.js';
-import { BranchRegistry } from '../../src/cluster/branches/registry/registry.js';
+import { readRegistry } from '../../src/cluster/branches/registry/registry.js';
 import { urlsOf } from '../../src/cluster/branches/url.js';
 import { defaultServer } from '../../src/cluster/default-server.js';
 import type { BranchDetails, Branches } from '../../src/cluster/manager/branches.js';
@@ -65,8 +65,7 @@ describe('a branch for a pull request', function () {
     writeFileSync(file, text);
     return file;
   };
-  const volumes = (): number =>
-    BranchRegistry.use(cluster.layout.root, (registry) => registry.volumes.length);
+  const volumes = (): number => readRegistry(cluster.layout.root).stored.length;
   const login = (port: number, user: string, password: string): Promise<unknown> =>
     valueOf({ host: '127.0.0.1', port, user, password, database: 'postgres' }, 'select 1');
   const gatewayUrl = (): string => urlsOf({ ...preview.connection!, port: front }, preview.label).url;
@@ -218,7 +217,7 @@ describe('a branch for a pull request', function () {
   });
 
   it('has no history from before its init SQL', async () => {
-    const { lsn } = BranchRegistry.use(cluster.layout.root, (registry) => registry.get(NAME));
+    const { lsn } = readRegistry(cluster.layout.root).get(NAME);
     // The last is in the segment of WAL that the branch has copied.
     for (const moment of [preview.lsn, preview.createdAt, formatLsn(lsnOf(parseLsn(lsn) - 8))]) {
       const tooOld = { code: 'MOMENT_TOO_OLD' };
@@ -306,7 +305,7 @@ describe('a branch for a pull request', function () {
   it('leaves nothing when its deletion is interrupted, which can be repeated', async () => {
     // As a deletion that is killed before it gets to the init volume.
     const { root } = cluster.layout;
-    const entry = BranchRegistry.use(root, (registry) => registry.get(NAME));
+    const entry = readRegistry(root).get(NAME);
     await withNodes(root, 'test', (nodes) => discardBranch(root, entry, nodes));
     assert.deepEqual(await branches.list(), []);
     succeeded(await command(['delete', NAME, '--if-exists']));

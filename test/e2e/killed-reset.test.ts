@@ -4,11 +4,11 @@ import type { ChildProcess } from 'node:child_process';
 import { readdirSync } from 'node:fs';
 import path from 'node:path';
 import { rootOfBranch } from '../../src/cluster/branches/registry/branch-directory.js';
-import { BranchRegistry } from '../../src/cluster/branches/registry/registry.js';
+import { readRegistry } from '../../src/cluster/branches/registry/registry.js';
 import { pollUntil } from '../../src/base/time/waiting.js';
 import { PATIENCE_MS, TestCluster } from '../helpers/cluster.js';
 import { MembersRig } from '../helpers/members-rig.js';
-import { runsHere } from '../../src/cluster/records/runs-here.js';
+import { runsHere } from '../../src/cluster/computes/here.js';
 
 describe('a reset that is killed', function () {
   this.timeout(PATIENCE_MS * 3);
@@ -16,7 +16,8 @@ describe('a reset that is killed', function () {
   let rig: MembersRig;
   let home: string;
 
-  const names = (): string[] => BranchRegistry.use(home, ({ volumes }) => volumes.map(({ name }) => name));
+  const names = (): string[] =>
+    readRegistry(home).stored.map(({ branch, volumeId }) => branch?.name ?? volumeId);
   const onDev = (sql: string): Promise<string> =>
     rig.aurora('psql', '--branch', 'dev', '-Atqc', sql, 'postgres');
 

@@ -5,7 +5,7 @@ import path from 'node:path';
 import { openCatalog, restorable } from '../../src/archive/catalog.js';
 import { stretchName, stretchOf, TAIL } from '../../src/archive/format/names.js';
 import { applyRetention } from '../../src/archive/retention.js';
-import { BranchRegistry } from '../../src/cluster/branches/registry/registry.js';
+import { readRegistry } from '../../src/cluster/branches/registry/registry.js';
 import { freePort } from '../../src/cluster/ports.js';
 import type { ShownPeriod } from '../../src/cluster/restore/in-place.js';
 import { aurora } from '../commands/cli.js';
@@ -110,7 +110,7 @@ describe("e2e: main's history", function () {
     await rig.aurora('restore', '--to', (await history())[1]!.branch!);
     const [first] = await history();
     await rig.aurora('branch', 'delete', first!.branch!);
-    assert.ok(BranchRegistry.use(cluster.layout.root, ({ volumes }) => volumes.some((one) => one.isGivenUp)));
+    assert.ok(readRegistry(cluster.layout.root).stored.some((one) => !one.branch));
     await rig.refuses(/has been given up/, 'compute', 'start', 'then', '--as-of', times['undone']!);
     assert.equal(await rows('--as-of', times['undone']!), 'first mistake undone');
     await rig.aurora('backup', 'start', '--wait');

@@ -8,7 +8,7 @@ import { checkBackups } from '../../src/cluster/backup/check.js';
 import { endBackups } from '../../src/cluster/backup/configure.js';
 import { createBranch } from '../../src/cluster/branches/create/create.js';
 import { deleteBranch } from '../../src/cluster/branches/delete/delete.js';
-import { BranchRegistry } from '../../src/cluster/branches/registry/registry.js';
+import { directoryOf, readRegistry } from '../../src/cluster/branches/registry/registry.js';
 import { Cluster } from '../../src/cluster/records/cluster.js';
 import { freePort } from '../../src/cluster/ports.js';
 import { NodeClients } from '../../src/cluster/connections/node-clients.js';
@@ -138,7 +138,7 @@ describe('restore in place', function () {
       ...wishes,
       from: { name: 'main', moment: parseMoment(earlier, new Date()) },
     });
-    assert.equal(branch.parentId, BranchRegistry.use(root, (registry) => registry.get(kept)).volumeId);
+    assert.equal(branch.parentId, readRegistry(root).get(kept).volumeId);
     await deleteBranch(wishes);
   });
 
@@ -209,7 +209,7 @@ describe('restore in place', function () {
 
   it('lets a kept state be given up while main shares its pages, and these stay', async () => {
     const { root } = cluster.layout;
-    const directory = BranchRegistry.use(root, (registry) => registry.directory(registry.get(kept)));
+    const directory = directoryOf(root, readRegistry(root).get(kept));
     await giveUpKept(root, kept);
     assert.deepEqual(keptStates(root), []);
     await assert.rejects(restore(kept), { code: 'RESTORE_UNKNOWN' });
@@ -237,9 +237,8 @@ describe('restore in place', function () {
 
   thorough('removes a given-up state with the last branch that shares its pages', async () => {
     const { root } = cluster.layout;
-    const { volumeId } = BranchRegistry.use(root, (registry) => registry.get(kept));
-    const isThere = (): boolean =>
-      BranchRegistry.use(root, ({ volumes }) => volumes.some((one) => one.volumeId === volumeId));
+    const { volumeId } = readRegistry(root).get(kept);
+    const isThere = (): boolean => readRegistry(root).stored.some((one) => one.volumeId === volumeId);
     const from = { name: kept, moment: null };
     await createBranch({ root, name: 'look', from, expiresAt: null, progress: () => undefined });
     await giveUpKept(root, kept);

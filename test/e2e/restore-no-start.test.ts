@@ -4,7 +4,7 @@ import { once } from 'node:events';
 import { readdirSync, rmSync } from 'node:fs';
 import net from 'node:net';
 import path from 'node:path';
-import { BranchRegistry } from '../../src/cluster/branches/registry/registry.js';
+import { readRegistry } from '../../src/cluster/branches/registry/registry.js';
 import { keptStates, restoreInPlace } from '../../src/cluster/restore/in-place.js';
 import { aurora, type CliResult } from '../commands/cli.js';
 import { eventually, PATIENCE_MS, TestCluster } from '../helpers/cluster.js';
@@ -29,8 +29,7 @@ describe('a restore to a branch that cannot start', function () {
   }
   const sqlOn = (branch: string, sql: string): Promise<void> =>
     ok('psql', 'postgres', '--branch', branch, '-c', sql);
-  const volumeOf = (name: string): string =>
-    BranchRegistry.use(cluster.layout.root, (registry) => registry.find(name)!.volumeId);
+  const volumeOf = (name: string): string => readRegistry(cluster.layout.root).find(name)!.volumeId;
 
   it('is refused before any server stops, if the branch has lost WAL that the remaining node never had', async () => {
     await ok('branch', 'create', 'damaged');

@@ -1,6 +1,6 @@
 /** Removals from a spread cluster that run at once, meet a full disk or an unfinished branch, or end history. */
 import assert from 'node:assert/strict';
-import { BranchRegistry } from '../../src/cluster/branches/registry/registry.js';
+import { readRegistry } from '../../src/cluster/branches/registry/registry.js';
 import { createBranch } from '../../src/cluster/branches/create/create.js';
 import { addMember, removeMember, replaceMember } from '../../src/cluster/change-members.js';
 import { configurePlacement } from '../../src/cluster/spread/configure.js';
@@ -91,10 +91,7 @@ describe('e2e: in a spread cluster,', function () {
       said = [];
       const before = (await clusterStatus(root)).history!.lsn;
       await replaceMember({ ...options(), id: 'auto', old: id });
-      assert.deepEqual(
-        BranchRegistry.use(root, ({ all }) => all),
-        [],
-      );
+      assert.deepEqual(readRegistry(root).all, []);
       const { history } = await clusterStatus(root);
       hasHistory = parseLsn(history!.lsn) <= parseLsn(past);
       if (!hasHistory) break;

@@ -2,7 +2,7 @@
 import assert from 'node:assert/strict';
 import { existsSync, readdirSync, rmSync } from 'node:fs';
 import path from 'node:path';
-import { BranchRegistry } from '../../src/cluster/branches/registry/registry.js';
+import { readRegistry } from '../../src/cluster/branches/registry/registry.js';
 import { mustRun } from '../commands/cli.js';
 import { auditBank, createBank, LONG_IDLE_MS, runBank } from '../helpers/bank.js';
 import { eventually, PATIENCE_MS, TestCluster } from '../helpers/cluster.js';
@@ -29,8 +29,7 @@ describe('e2e: lost WAL files', function () {
   }
   const sqlOn = (branch: string, ...sql: string[]): Promise<string> =>
     ok('psql', 'postgres', '--branch', branch, '-At', ...sql.flatMap((one) => ['-c', one]));
-  const volumeOf = (name: string): string =>
-    BranchRegistry.use(cluster.layout.root, (registry) => registry.find(name)!.volumeId);
+  const volumeOf = (name: string): string => readRegistry(cluster.layout.root).find(name)!.volumeId;
 
   function removeFirstFiles(id: string, branch: string): void {
     const { dir } = cluster.storageNodes.find((node) => node.id === id)!;

@@ -25,7 +25,7 @@ const BRANCHES = ['main', 'dev', 'Fix', 'qa', 'QA', 'größe/x#1', 'ep-1'].map((
   label: i === 0 ? 'ep-main' : `ep-${i}`,
   volumeId: `v${i}`,
   isMain: i === 0,
-  isPutAside: false,
+  isKept: false,
 }));
 
 function choice(...namings: Naming[]): string {
@@ -115,8 +115,8 @@ describe('the branch of a client', () => {
   });
 
   it('is not reached at a port that it had before it was put aside', () => {
-    const isOwn = (isPutAside: boolean, isAsleep: boolean, port: number): boolean =>
-      isOwnServer({ isPutAside }, isAsleep ? { isAtActivator: true } : {}, { port }, () => [7000]);
+    const isOwn = (isKept: boolean, isAsleep: boolean, port: number): boolean =>
+      isOwnServer({ isKept }, isAsleep ? { isAtActivator: true } : {}, { port }, () => [7000]);
     assert.deepEqual(
       [isOwn(true, true, 5432), isOwn(true, true, 7000), isOwn(true, false, 5432), isOwn(false, true, 5432)],
       [false, true, true, true],

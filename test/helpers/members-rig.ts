@@ -1,7 +1,7 @@
 /** Runs the commands that change members on a test cluster, under a load that knows what was acknowledged. */
 import assert from 'node:assert/strict';
 import { promises as fs } from 'node:fs';
-import { BranchRegistry } from '../../src/cluster/branches/registry/registry.js';
+import { readRegistry } from '../../src/cluster/branches/registry/registry.js';
 import { Cluster } from '../../src/cluster/records/cluster.js';
 import { withNodes } from '../../src/cluster/connections/node-clients.js';
 import { aurora, type CliOptions, type CliResult } from '../commands/cli.js';
@@ -81,7 +81,7 @@ export class MembersRig {
   async members(): Promise<string[]> {
     const { root } = this.cluster.layout;
     const firstId = Cluster.use(root, ({ manifest }) => manifest.stored.volumeId);
-    const others = BranchRegistry.use(root, ({ volumes }) => volumes.map(({ volumeId }) => volumeId));
+    const others = readRegistry(root).stored.map(({ volumeId }) => volumeId);
     const found = new Set<string>();
     for (const volumeId of new Set([firstId, ...others])) {
       const answers = await withNodes(root, { volumeId }, (nodes) =>

@@ -1,7 +1,7 @@
 /** Turns the facade's results into the objects of the API. */
 import { availableParallelism } from 'node:os';
 import type { BranchEntry, BranchServer } from '../../cluster/branches/list/entries.js';
-import { identityOf, MAIN } from '../../cluster/branches/registry/registry.js';
+import { MAIN } from '../../cluster/branches/registry/registry.js';
 import type { ShownBranch } from '../../cluster/branches/registry/shown.js';
 import type { Database } from '../../cluster/catalog/databases.js';
 import type { Role } from '../../cluster/catalog/roles.js';
@@ -32,7 +32,7 @@ const PROCESSORS = availableParallelism();
 export const MAIN_ID = 'br-main-0-0';
 
 export function idOf(branch: ShownBranch): string {
-  return branch.name === MAIN ? MAIN_ID : `br-${identityOf(branch).slice(0, 18)}`;
+  return branch.name === MAIN ? MAIN_ID : `br-${(branch.identity ?? branch.volumeId).slice(0, 18)}`;
 }
 
 /** Undefined if the branch was never reset or restored. A kept state has an identity without that. */

@@ -3,14 +3,14 @@ import { existsSync } from 'node:fs';
 import { sourceFileIn } from '../../compute/dirs.js';
 import { announcedGateways, type Announcement } from '../../gateway/announcement.js';
 import { isLoopback } from '../../net/security/tls.js';
-import { isMasked } from '../records/branch-rules.js';
+import { isMasked } from '../records/branch-entries.js';
 import { Cluster } from '../records/cluster.js';
 import { clusterLayout } from '../directory/layout.js';
 import { withComputes } from '../status/all-computes.js';
 import { homeOf } from './registry/branch-directory.js';
 import { maskedRole } from './passwords/masked-role.js';
 import { assertIdentifier, openPassword } from './passwords/own-password.js';
-import { BranchRegistry, labelOf, MAIN } from './registry/registry.js';
+import { labelOf, readRegistry } from './registry/registry.js';
 import {
   DEFAULT_DATABASE,
   throughGateway,
@@ -79,10 +79,11 @@ export function accessAt(root: string, address: Address, wanted: AccessOptions =
   if (wanted.database !== undefined) assertIdentifier('database', wanted.database);
   const home = homeOf(root);
   const { volumeId, superuser, isBranch } = Cluster.use(root, ({ manifest }) => manifest.volume);
-  const volumes = BranchRegistry.use(home, (registry) => registry.volumes);
-  const entry = volumes.find((one) => one.volumeId === volumeId && one.name !== MAIN);
+  const registry = readRegistry(home);
+  const entry = registry.holderOf(volumeId);
   const own = entry?.password;
-  const masked = entry && isMasked(volumes, entry) ? maskedRole(volumes, entry, superuser) : undefined;
+  const masked =
+    entry && isMasked(registry.stored, volumeId) ? maskedRole(registry.stored, entry, superuser) : undefined;
   const role = wanted.role ?? masked ?? own?.role ?? superuser;
   const stored = own?.role === role ? own : own?.others?.find((one) => one.role === role && role === masked);
   const connection = {
@@ -95,6 +96,5 @@ export function accessAt(root: string, address: Address, wanted: AccessOptions =
   // A follower's main has no primary, to which the gateway's port would lead.
   const isFollower = !isBranch && existsSync(sourceFileIn(clusterLayout(home).follow));
   const gateway = isFollower ? null : gatewayOf(home);
-  const branch = isBranch ? entry : { name: MAIN, volumeId };
-  return gateway && branch ? throughGateway(access, gateway, labelOf(branch)) : access;
+  return gateway && entry ? throughGateway(access, gateway, labelOf(entry)) : access;
 }

@@ -15,9 +15,10 @@ import { whileResetting } from '../directory/lock.js';
 import { DEFAULT_COMPUTE, type Manifest } from '../records/manifest.js';
 import { portIsFree } from '../ports.js';
 import { homeOf } from './registry/branch-directory.js';
-import { changeBranches } from './registry/hosts.js';
-import { BranchRegistry, type Branch, type BranchOnHost } from './registry/registry.js';
-import { runsHere } from '../records/runs-here.js';
+import { changeBranch } from './registry/hosts.js';
+import { readRegistry, type Branch } from './registry/registry.js';
+import type { BranchOnHost } from '../records/branch-entries.js';
+import { runsHere } from '../computes/here.js';
 
 /** Announces the last start or stop of the branch in `root`, if there are other hosts. Throws DOCUMENT_*. */
 export async function announceHost(root: string): Promise<void> {
@@ -27,10 +28,7 @@ export async function announceHost(root: string): Promise<void> {
   const { address, volumeId, wanted } = here;
   const entry = entryOf(home, volumeId);
   if (entry && !isDeepStrictEqual(entry.hosts?.[address], wanted))
-    await changeBranches(home, (registry) => {
-      const now = registry.all.find((one) => one.volumeId === volumeId);
-      if (now) registry.change([{ volumeId, hosts: withHost(now, address, wanted) }]);
-    });
+    await changeBranch(home, volumeId, (now) => ({ hosts: withHost(now, address, wanted) }));
   if (here.isStopUntold) Cluster.use(root, ({ manifest }) => manifest.forgetStop());
 }
 
@@ -98,9 +96,7 @@ function isUnassigned(root: string, port: number): boolean {
 }
 
 function entryOf(home: string, volumeId: string): Branch | undefined {
-  return BranchRegistry.use(home, ({ all }) =>
-    all.find((one) => one.volumeId === volumeId && one.state === 'ready'),
-  );
+  return readRegistry(home).all.find((one) => one.volumeId === volumeId && one.state === 'ready');
 }
 
 interface StateHere {

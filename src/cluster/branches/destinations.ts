@@ -11,8 +11,8 @@ import { withComputes } from '../status/all-computes.js';
 import { ASK_TIMEOUT_MS, withNodes } from '../connections/node-clients.js';
 import { newest, readCopy } from './copy-notice.js';
 import { applyDestinations, homeOf } from './registry/branch-directory.js';
-import { changeBranches, syncBranches } from './registry/hosts.js';
-import { BranchRegistry, MAIN, type Branch } from './registry/registry.js';
+import { changeBranch, syncBranches } from './registry/hosts.js';
+import { directoryOf, isKept, MAIN, readRegistry, type Branch } from './registry/registry.js';
 
 /**
  * Replaces the list, for all connections from now on. It may be repeated after a failure. Throws USAGE_DESTINATION,
@@ -25,17 +25,15 @@ export async function setDestinations(root: string, name: string, wanted: readon
   const home = homeOf(root);
   await syncBranches(home);
   await whileChanging(clusterLayout(home), async () => {
-    const { branch, directory } = BranchRegistry.use(home, (registry) => {
-      const branch = registry.getReady(name);
-      return { branch, directory: registry.directory(branch) };
-    });
+    const branch = readRegistry(home).getReady(name);
+    const directory = directoryOf(home, branch);
     const allowedDestinations = destinations.length > 0 ? destinations : undefined;
-    if (allowedDestinations && !branch.allowedDestinations) await assertPutAside(directory, branch);
-    await changeBranches(home, (registry) =>
-      registry.change([
-        { volumeId: branch.volumeId, allowedDestinations, updatedAt: new Date().toISOString() },
-      ]),
-    );
+    if (allowedDestinations && !branch.allowedDestinations && isKept(branch))
+      await assertPutAside(directory, branch);
+    await changeBranch(home, branch.volumeId, () => ({
+      allowedDestinations,
+      updatedAt: new Date().toISOString(),
+    }));
     await applyDestinations(directory);
     await tellOtherHosts(directory, destinations);
   });
@@ -45,8 +43,7 @@ export async function setDestinations(root: string, name: string, wanted: readon
  * A restore goes ahead even if it cannot disable the subscriptions and jobs of the state that it keeps. Then only the
  * lack of destinations keeps them from doing the work of the branch that took its place. Throws BRANCH_SUBSCRIBED.
  */
-async function assertPutAside(root: string, { name, keptAt, isPutAside }: Branch): Promise<void> {
-  if (keptAt === undefined && !isPutAside) return;
+async function assertPutAside(root: string, { name }: Branch): Promise<void> {
   const isEnabled = await withNodes(root, 'branch allow', async (nodes) =>
     hasEnabled(await readCopy(nodes, await newest(nodes, 'commitLsn'))),
   );

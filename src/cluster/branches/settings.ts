@@ -10,10 +10,10 @@ import { errorMessage, isDbError } from '../../base/errors.js';
 import { connect } from '../../pgwire/client/connect.js';
 import { resolveConnection, type DefaultServer } from '../../pgwire/client/options.js';
 import { changeSettings, type SettingChange } from '../computes/settings.js';
-import { clusterLayout } from '../directory/layout.js';
+import { Cluster } from '../records/cluster.js';
 import type { Operation } from '../operation/operation.js';
 import { homeOf } from './registry/branch-directory.js';
-import { changeBranches } from './registry/hosts.js';
+import { changeBranch } from './registry/hosts.js';
 import { withPrivateServer } from './private-server.js';
 import type { Branch } from './registry/registry.js';
 
@@ -22,15 +22,10 @@ import type { Branch } from './registry/registry.js';
  * DOCUMENT_*.
  */
 export async function recordSettings(root: string, changes: readonly SettingChange[]): Promise<void> {
-  const home = homeOf(root);
-  const dir = clusterLayout(root).root;
-  if (home === dir) return;
+  const { isBranch, volumeId } = Cluster.use(root, ({ manifest }) => manifest.volume);
   const changed = Object.fromEntries(changes.map(({ name, value }) => [name.toLowerCase(), value]));
-  await changeBranches(home, (registry) => {
-    const branch = registry.all.find((one) => registry.directory(one) === dir);
-    if (branch)
-      registry.change([{ volumeId: branch.volumeId, settings: { ...branch.settings, ...changed } }]);
-  });
+  if (isBranch)
+    await changeBranch(homeOf(root), volumeId, (now) => ({ settings: { ...now.settings, ...changed } }));
 }
 
 /**

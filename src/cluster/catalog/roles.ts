@@ -7,14 +7,10 @@ import pg from 'pg';
 import { DbError } from '../../base/errors.js';
 import type { Wire } from '../../pgwire/client/wire.js';
 import { homeOf } from '../branches/registry/branch-directory.js';
-import { changeBranches } from '../branches/registry/hosts.js';
+import { changeBranch } from '../branches/registry/hosts.js';
 import { assertIdentifier, openPassword, sealPassword } from '../branches/passwords/own-password.js';
-import {
-  BranchRegistry,
-  type Branch,
-  type OwnPassword,
-  type RolePassword,
-} from '../branches/registry/registry.js';
+import { readRegistry, type Branch } from '../branches/registry/registry.js';
+import type { OwnPassword, RolePassword } from '../records/branch-entries.js';
 import { hasPassword, IS_PRIVILEGED, passwordClause } from '../branches/passwords/set-password.js';
 import { sql } from '../computes/wire-sql.js';
 import { Cluster } from '../records/cluster.js';
@@ -169,18 +165,16 @@ function withOther(own: OwnPassword, password: RolePassword): OwnPassword {
 /** Changes the stored passwords, if the branch has any. */
 async function store(root: string, change: (own: OwnPassword) => OwnPassword): Promise<void> {
   const entry = entryOf(root);
-  if (!entry?.password) return;
-  const { volumeId } = entry;
-  await changeBranches(homeOf(root), (registry) => {
-    const own = registry.all.find((one) => one.volumeId === volumeId)?.password;
-    if (own) registry.change([{ volumeId, password: change(own) }]);
-  });
+  if (entry?.password)
+    await changeBranch(homeOf(root), entry.volumeId, ({ password }) => ({
+      password: password && change(password),
+    }));
 }
 
 /** Undefined for main. */
 export function entryOf(root: string): Branch | undefined {
   const { volumeId } = Cluster.use(root, ({ manifest }) => manifest.volume);
-  return BranchRegistry.use(homeOf(root), ({ all }) => all.find((one) => one.volumeId === volumeId));
+  return readRegistry(homeOf(root)).all.find((one) => one.volumeId === volumeId);
 }
 
 function assertAllowed(root: string, { name, isPrivileged }: Role, { ordinaryOnly }: RoleOptions): void {

@@ -1,6 +1,6 @@
 /** The computes of main and of the branches that run on this host, with the heartbeats of those on other hosts. */
 import { Cluster } from '../records/cluster.js';
-import { runsHere } from '../records/runs-here.js';
+import { runsHere } from './here.js';
 import { computePid } from '../directory/running.js';
 import { Computes } from '../status/all-computes.js';
 import { withNodes, type NodeClients } from '../connections/node-clients.js';

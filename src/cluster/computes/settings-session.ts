@@ -6,7 +6,7 @@ import { errorMessage, isDbError } from '../../base/errors.js';
 import { connect } from '../../pgwire/client/connect.js';
 import { resolveConnection, type ConnectionOptions } from '../../pgwire/client/options.js';
 import { defaultServer } from '../default-server.js';
-import { runsHere } from '../records/runs-here.js';
+import { runsHere } from './here.js';
 
 const PROGRAM = 'aurora config';
 const INSUFFICIENT_PRIVILEGE = '42501';

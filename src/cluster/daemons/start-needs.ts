@@ -5,6 +5,7 @@ import type { DbError } from '../../base/errors.js';
 import { unwritableIn } from '../files/file-trouble.js';
 import type { ClusterLayout } from '../directory/layout.js';
 import type { Say } from '../operation/operation.js';
+import { Cluster } from '../records/cluster.js';
 import type { Manifest, VolumeInfo } from '../records/manifest.js';
 import { assertOwner } from '../directory/owner.js';
 
@@ -17,14 +18,12 @@ export function namedPrograms({ postgresMajor, runAs }: VolumeInfo, bindir: stri
 }
 
 /** Throws CLUSTER_DENIED, and as findPostgres(). */
-export async function storeBindir(
-  layout: ClusterLayout,
-  { volume, cluster }: Manifest,
-  bindir: string,
-): Promise<void> {
-  assertOwner(layout);
-  await namedPrograms(volume, bindir);
-  cluster.setBindir(volume, path.resolve(bindir));
+export function storeBindir(root: string, bindir: string): Promise<void> {
+  return Cluster.use(root, async ({ layout, manifest: { volume, cluster } }) => {
+    assertOwner(layout);
+    await namedPrograms(volume, bindir);
+    cluster.setBindir(volume, path.resolve(bindir));
+  });
 }
 
 /** Says which programs take the place of those that were named and are gone. Throws as postgresOf() if none do. */

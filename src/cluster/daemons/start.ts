@@ -104,7 +104,7 @@ export async function startCluster(options: StartOptions): Promise<Started> {
   return withCluster(options, async (context) => {
     const { layout, manifest, timeoutMs, progress } = context;
     const { enough, hooks, wait = true } = options;
-    if (options.pgBindir !== undefined) await storeBindir(layout, manifest, options.pgBindir);
+    if (options.pgBindir !== undefined) await storeBindir(layout.root, options.pgBindir);
     const start = (): Promise<Started> =>
       whileStartingHere(layout, { ...context, hooks }, () =>
         startMissing({ ...options, ...context, wait }),

@@ -22,7 +22,7 @@ export class Backups {
     const { root } = this.scope;
     const history = (await import('../branches/create/former.js')).historyIfMain(root);
     const configured = await (await import('../backup/configure.js')).configureBackup(root, choice, history);
-    await this.closeGivenUp();
+    await this.closeEmptied();
     return configured;
   }
 
@@ -39,12 +39,12 @@ export class Backups {
   /** Stops making backups. Existing ones are kept. */
   async disable(): Promise<void> {
     await (await import('../backup/configure.js')).endBackups(this.scope.root);
-    await this.closeGivenUp();
+    await this.closeEmptied();
   }
 
-  private async closeGivenUp(): Promise<void> {
+  private async closeEmptied(): Promise<void> {
     const home = (await import('../branches/registry/branch-directory.js')).homeOf(this.scope.root);
-    await (await import('../branches/delete/close-backups.js')).closeGivenUp(home);
+    await (await import('../branches/delete/close-backups.js')).closeEmptied(home);
   }
 
   /** Tests the destination, and checks that it has every object that a restore needs. Throws BACKUP_OFF. */

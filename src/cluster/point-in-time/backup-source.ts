@@ -12,7 +12,14 @@ import { isoOfMicros, microsOfIso, type Moment } from '../../engine/moment.js';
 import { backupsInUse } from '../backup/configure.js';
 import { formerStates } from '../branches/create/former.js';
 import { homeOf, nameOfRoot } from '../branches/registry/branch-directory.js';
-import { BranchRegistry, MAIN, type Branch } from '../branches/registry/registry.js';
+import {
+  creationOf,
+  directoryOf,
+  MAIN,
+  readRegistry,
+  type BranchRegistry,
+} from '../branches/registry/registry.js';
+import type { Volume } from '../records/branch-entries.js';
 
 export interface BackupSource {
   readonly place: StorePlace;
@@ -21,7 +28,7 @@ export interface BackupSource {
   readonly volume: VolumeFacts;
   /** The moment in that volume. */
   readonly moment: Moment;
-  /** Its present name; null if it has been given up. */
+  /** Its present name; null if its branch was deleted. */
   readonly branch: string | null;
   readonly clockWarning?: string;
 }
@@ -41,18 +48,15 @@ type Destination = Awaited<ReturnType<typeof backupsInUse>>;
  */
 export async function findBackups(root: string, moment: Moment): Promise<BackupSource | null> {
   const [home, name] = [homeOf(root), nameOfRoot(root)];
-  const { volumes, history, directories } = BranchRegistry.use(home, (registry) => ({
-    volumes: [registry.main, ...registry.volumes],
-    history: registry.history,
-    directories: new Map(
-      registry.all.flatMap((one) => (one.state === 'ready' ? [[one.volumeId, registry.directory(one)]] : [])),
-    ),
-  }));
+  const registry = readRegistry(home);
+  const { history } = registry;
   const isByHistory = name === MAIN && moment.kind === 'time';
   const then = isByHistory ? periodAt(history, moment.micros) : null;
-  const holders = then?.volumeId ? [{ volumeId: then.volumeId, moment }] : holdersOf(volumes, name, moment);
+  const holders = then?.volumeId ? [{ volumeId: then.volumeId, moment }] : holdersOf(registry, name, moment);
   // The backups of a volume that has been replaced are closed, and lie beside those of its successor.
-  const roots = [...holders.flatMap(({ volumeId }) => directories.get(volumeId) ?? []), root, home];
+  const ready = registry.all.filter(({ state }) => state === 'ready');
+  const named = holders.filter((holder) => ready.some(({ volumeId }) => volumeId === holder.volumeId));
+  const roots = [...named.map((holder) => directoryOf(home, holder)), root, home];
   const destinations = await destinationsOf([...new Set(roots)]);
   const later = then ? history.slice(history.indexOf(then) + 1) : [];
   for (const holder of holders)
@@ -62,7 +66,7 @@ export async function findBackups(root: string, moment: Moment): Promise<BackupS
       const volume = await factsIn(destination, volumeId);
       if (!volume) continue;
       const { place, key } = destination.settings;
-      const found = volumes.find((one) => one.volumeId === volumeId && !one.isGivenUp);
+      const found = registry.holderOf(volumeId);
       const source = { place, key, volume, moment: holder.moment, branch: found?.name ?? null };
       return overlapping === null ? source : { ...source, clockWarning: overlapWarning(holder.volumeId) };
     }
@@ -77,19 +81,18 @@ export async function findBackups(root: string, moment: Moment): Promise<BackupS
  * Lists the volumes that have a moment of the branch `name`, the nearest first. Before its branch point, a volume's
  * history is that of its parent.
  */
-export function holdersOf(volumes: readonly Branch[], name: string, moment: Moment): Holder[] {
-  const named = (wanted: string): Branch | undefined => volumes.find((one) => one.name === wanted);
-  const branch = named(name);
+export function holdersOf(registry: BranchRegistry, name: string, moment: Moment): Holder[] {
+  const branch = name === MAIN ? registry.main : registry.find(name);
   if (!branch) return [];
   // A branch has no history from before its init SQL, which may have masked data.
-  const parentOf = ({ parentId }: Branch): Branch | undefined =>
-    volumes.find(({ volumeId, isInitVolume }) => volumeId === parentId && (name === MAIN || !isInitVolume));
+  const parentOf = ({ parentId, origin }: Volume): Volume | undefined =>
+    name === MAIN || origin !== 'set-up' ? registry.entry(parentId) : undefined;
   const holders: Holder[] = [];
-  let volume: Branch | undefined = branch;
+  let volume: Volume | undefined = branch;
   if (moment.kind === 'time') {
-    volume = named(formerStates(volumes, name, moment)[0] ?? name)!;
+    volume = formerStates(registry, branch, moment)[0] ?? branch;
     // The branch had another volume then, which a reset has discarded.
-    const existed = microsOfIso(branch.existsSince ?? branch.createdAt) <= moment.micros;
+    const existed = microsOfIso(creationOf(branch)) <= moment.micros;
     if (name !== MAIN && existed && moment.micros < microsOfIso(volume.createdAt)) return [];
   }
   for (let at = moment; volume; volume = parentOf(volume)) {

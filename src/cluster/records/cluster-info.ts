@@ -154,6 +154,6 @@ export interface KeptVolume {
   readonly keptAt: string;
   readonly volume: Pick<VolumeInfo, (typeof KEPT_FIELDS)[number]>;
   readonly nodes: readonly Omit<StorageNodeInfo, 'dir'>[];
-  /** The branches that its storage nodes hold, as rows of the table in branches/registry/registry.ts. */
-  readonly branches?: readonly { readonly volume_id: string; readonly name: string; readonly info: string }[];
+  /** The branches that its storage nodes hold, each as the JSON of its entry (branch-entries.ts). */
+  readonly branches?: readonly { readonly volume_id: string; readonly info: string }[];
 }

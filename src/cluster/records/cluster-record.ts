@@ -1,11 +1,11 @@
 /**
  * The record of a cluster, which all of its branches share: storage nodes, network, certificates, and which
- * volume is main. It also opens the record of each volume. The same file holds the names of branches
- * (branches/registry/registry.ts).
+ * volume is main. It also opens the record of each volume. The same file holds the branches (branch-tables.ts).
  */
 import { existsSync } from 'node:fs';
 import { majorOf, UNRECORDED_MAJOR, type OfMajorVersion } from '../../engine/majors.js';
 import { MAIN } from '../../storage/branch-row.js';
+import { entriesIn } from './branch-tables.js';
 import type { StorageNodeInfo, VolumeInfo } from './cluster-info.js';
 import { branchDirectory, clusterLayout } from '../directory/layout.js';
 import { RecordFile } from './record-file.js';
@@ -36,12 +36,8 @@ export class ClusterRecord {
   /** The major version of a volume, and the programs that the user has named. */
   programsOf(volumeId: string): Pick<VolumeInfo, 'postgresMajor' | 'pgBindir' | 'pgBindirs'> {
     const { db, info } = this.file;
-    const sql = `select info ->> 'postgresMajor' from branch where volume_id = ?`;
-    const stored =
-      volumeId === info.volumeId || !this.file.hasTable('branch')
-        ? info.postgresMajor
-        : (db.prepare(sql).pluck().get(volumeId) as number | null | undefined);
-    const postgresMajor = stored ?? UNRECORDED_MAJOR;
+    const volume = volumeId === info.volumeId ? info : entriesIn(db, volumeId)[0];
+    const postgresMajor = volume?.postgresMajor ?? UNRECORDED_MAJOR;
     const pgBindirs = {
       ...info.pgBindirs,
       ...(info.pgBindir !== null && { [UNRECORDED_MAJOR]: info.pgBindir }),
@@ -90,24 +86,18 @@ export class ClusterRecord {
 
   /** The branches other than main that can have a server on this host, with their directories. */
   get branches(): { name: string; root: string }[] {
-    if (!this.file.hasTable('branch')) return [];
-    const rows = this.file.db
-      .prepare(
-        `select name, volume_id as id from branch
-         where name <> ? and info ->> 'state' = 'ready' and info ->> 'isGivenUp' is not 1 order by name`,
-      )
-      .all(MAIN) as { name: string; id: string }[];
-    return rows
-      .map(({ name, id }) => ({ name, root: branchDirectory(this.file.layout, id) }))
+    return entriesIn(this.file.db)
+      .filter(({ state, branch }) => state === 'ready' && branch && branch.id !== MAIN)
+      .map(({ volumeId, branch }) => ({
+        name: branch!.name,
+        root: branchDirectory(this.file.layout, volumeId),
+      }))
       .filter(({ root }) => existsSync(clusterLayout(root).manifest));
   }
 
   /** The name of a volume's branch; null if it has none, or this host does not know it yet. */
   branchNameOf(volumeId: string): string | null {
-    if (volumeId === this.mainId) return MAIN;
-    if (!this.file.hasTable('branch')) return null;
-    const sql = `select name from branch where volume_id = ? and info ->> 'isGivenUp' is not 1`;
-    return (this.file.db.prepare(sql).pluck().get(volumeId) as string | undefined) ?? null;
+    return volumeId === this.mainId ? MAIN : (entriesIn(this.file.db, volumeId)[0]?.branch?.name ?? null);
   }
 
   /** Throws as RecordFile.open when this host has no directory of that volume. */

@@ -6,6 +6,10 @@
 import type Database from 'better-sqlite3';
 import { DbError } from '../../base/errors.js';
 import { openSqlite } from '../../base/sqlite.js';
+import { presentEntries } from '../../migrations/branch-entries.js';
+import { hasTable } from '../../migrations/cluster-db.js';
+import type { Entry } from './branch-entries.js';
+import { entriesIn, storeEntries } from './branch-tables.js';
 import { KEPT_FIELDS, type KeptVolume, type StorageNodeInfo, type VolumeInfo } from './cluster-info.js';
 import { clusterLayout, storageDir, type ClusterLayout } from '../directory/layout.js';
 
@@ -28,7 +32,7 @@ export class KeptVolumes {
 
   /** The kept volumes, oldest first. */
   get all(): KeptVolume[] {
-    if (!this.hasTable('kept_volume')) return [];
+    if (!hasTable(this.db, 'kept_volume')) return [];
     const rows = this.db.prepare('select info from kept_volume').all() as { info: string }[];
     return rows
       .map(({ info }) => JSON.parse(info) as KeptVolume)
@@ -46,6 +50,7 @@ export class KeptVolumes {
           throw new DbError('CLUSTER_CHANGED', `something is kept under the name "${name}" already`);
         const { info } = this.db.prepare('select info from volume').get() as { info: string };
         const now = JSON.parse(info) as VolumeInfo;
+        const entries = entriesIn(this.db);
         const before: KeptVolume = {
           name,
           keptAt: new Date().toISOString(),
@@ -53,7 +58,7 @@ export class KeptVolumes {
           nodes: (this.db.prepare('select * from storage_node').all() as StorageNodeInfo[]).map(
             ({ id, host, port }) => ({ id, host, port }),
           ),
-          branches: this.branches,
+          branches: entries.map((one) => ({ volume_id: one.volumeId, info: JSON.stringify(one) })),
         };
         this.db.prepare('insert into kept_volume values (?, ?)').run(name, JSON.stringify(before));
         this.forget(next.name);
@@ -65,7 +70,8 @@ export class KeptVolumes {
         const add = this.db.prepare('insert into storage_node values (@id, @host, @port, @dir)');
         for (const node of next.nodes)
           add.run({ ...node, dir: storageDir(this.layout, node.id, volume.storageFolder) });
-        this.branches = next.branches ?? [];
+        const put = presentEntries((next.branches ?? []).map((row) => JSON.parse(row.info) as Entry));
+        storeEntries(this.db, { put, gone: entries.map(({ volumeId }) => volumeId) });
       })
       .immediate();
   }
@@ -73,22 +79,5 @@ export class KeptVolumes {
   /** Removes an entry. The caller removes its files first. */
   forget(name: string): void {
     this.db.prepare('delete from kept_volume where name = ?').run(name);
-  }
-
-  private get branches(): NonNullable<KeptVolume['branches']> {
-    return this.hasTable('branch')
-      ? (this.db.prepare('select * from branch').all() as NonNullable<KeptVolume['branches']>)
-      : [];
-  }
-
-  private set branches(rows: NonNullable<KeptVolume['branches']>) {
-    if (!this.hasTable('branch')) return;
-    this.db.exec('delete from branch');
-    const add = this.db.prepare('insert into branch values (@volume_id, @name, @info)');
-    for (const row of rows) add.run(row);
-  }
-
-  private hasTable(name: string): boolean {
-    return this.db.prepare('select 1 from sqlite_master where name = ?').get(name) !== undefined;
   }
 }

@@ -7,7 +7,8 @@ import path from 'node:path';
 import { readLastPrimary } from '../../compute/failover/last-primary.js';
 import type { Configuration } from '../../engine/quorum/index.js';
 import { isDiskFull } from '../../base/sqlite.js';
-import { migrateCluster, needsMigration } from '../../migrations/cluster-db.js';
+import { hasTable, needsMigration } from '../../migrations/cluster-db.js';
+import { migrateRecord } from './branch-tables.js';
 import type { Network } from '../network.js';
 import type {
   Autostart,
@@ -130,7 +131,7 @@ export class Manifest {
   }
 
   computeOptions(name: string): ComputeOptions {
-    if (!this.file.hasTable('compute_options')) return DEFAULT_COMPUTE;
+    if (!hasTable(this.file.db, 'compute_options')) return DEFAULT_COMPUTE;
     const row = this.file.db.prepare('select info from compute_options where name = ?').get(name) as
       | { info: string }
       | undefined;
@@ -186,7 +187,7 @@ export class Manifest {
     const { db } = this.file;
     this.file.atomically(() => {
       db.prepare('delete from compute where name = ?').run(name);
-      if (this.file.hasTable('compute_options'))
+      if (hasTable(this.file.db, 'compute_options'))
         db.prepare('delete from compute_options where name = ?').run(name);
     });
   }
@@ -204,7 +205,7 @@ export class Manifest {
 
   /** Call it before the directory's first daemon starts. Earlier releases refuse the directory from then on. */
   migrate(): void {
-    migrateCluster(this.file.db);
+    migrateRecord(this.file.db);
   }
 
   /** Stores the ports and directories for the cluster's current location, in one transaction. */

@@ -171,10 +171,6 @@ export class RecordFile {
     keepSpareManifest(this.layout.manifest, this.db);
   }
 
-  hasTable(name: string): boolean {
-    return this.db.prepare('select 1 from sqlite_master where name = ?').get(name) !== undefined;
-  }
-
   close(): void {
     this.connection.close();
   }

@@ -2,7 +2,6 @@
  * The steps of replace-volume.ts for a branch other than main. The next volume takes over all that is not data: name,
  * computes, ports, settings, password, history window and backups.
  */
-import { randomUUID } from 'node:crypto';
 import { errorMessage, ignoring } from '../../base/errors.js';
 import type { CreatedBranch } from '../branches/create/create.js';
 import { closeBackups } from '../branches/delete/close-backups.js';
@@ -11,8 +10,8 @@ import { storedInitSql, storeInitSql } from '../branches/init-sql/stored-script.
 import { stopComputes } from '../branches/registry/branch-directory.js';
 import { copyComputes, retireComputes } from '../branches/registry/carry-over.js';
 import { changeBranches } from '../branches/registry/hosts.js';
-import { BranchRegistry, identityOf, parentOf, type Branch } from '../branches/registry/registry.js';
-import { shownBranch } from '../branches/registry/shown.js';
+import { isKept, readRegistry, type Branch } from '../branches/registry/registry.js';
+import { readShown, type ShownBranch } from '../branches/registry/shown.js';
 import { runningDaemons, startOrUndo } from '../daemons/undo-start.js';
 import type { Context } from '../operation/context.js';
 import { onlyWarnings, operationOf } from '../operation/operation.js';
@@ -41,12 +40,20 @@ export interface BranchChange {
   readonly lacksUnlogged?: boolean;
 }
 
-/** Returns the branch's new entry, whether its server ran, and the lines that it has reported. The caller holds the locks for changes and for resets. */
-export function changeBranch(
+export interface ChangedBranch {
+  readonly branch: ShownBranch;
+  /** Its server ran before, and so runs again. */
+  readonly ran: boolean;
+  /** Those of its progress lines that say what is disabled or empty now. */
+  readonly notice: readonly string[];
+}
+
+/** The caller holds the locks for changes and for resets. */
+export function exchangeBranch(
   context: Context,
   journal: Journal,
   change: BranchChange,
-): Promise<{ entry: Branch; ran: boolean; notice: readonly string[] }> {
+): Promise<ChangedBranch> {
   const running = runningDaemons(branchDirectory(context.layout, change.old.volumeId));
   return withSpares(change.made.root, running, () => takePlace(context, journal, change));
 }
@@ -55,7 +62,7 @@ async function takePlace(
   context: Context,
   journal: Journal,
   { old, made, aside, keepsPreviousState, isOwnHistory, onDirectory, lacksUnlogged }: BranchChange,
-): Promise<{ entry: Branch; ran: boolean; notice: readonly string[] }> {
+): Promise<ChangedBranch> {
   const { root: home, progress } = context;
   const oldRoot = branchDirectory(context.layout, old.volumeId);
   const { notice } = await takeOver(context, {
@@ -82,43 +89,18 @@ async function takePlace(
   // A failover, or a command, may have changed them meanwhile.
   await copyComputes(oldRoot, made.root);
 
-  const lineId = isOwnHistory ? (old.lineId ?? old.volumeId) : undefined;
-  const { name, settings, expiresAt, hosts, allowedDestinations } = old;
-  const existsSince =
-    old.existsSince ?? BranchRegistry.use(home, ({ volumes }) => shownBranch(volumes, old).createdAt);
-  const takenOver = {
-    name,
-    lineId,
-    identity: identityOf(old),
-    existsSince,
-    settings,
-    expiresAt,
-    hosts,
-    allowedDestinations,
-  };
+  const { volumeId } = made.branch;
   await changeBranches(home, (registry) =>
-    registry.change([
-      {
-        volumeId: old.volumeId,
-        name: aside,
-        lineId: lineId ?? old.lineId,
-        identity: randomUUID(),
-        existsSince: new Date().toISOString(),
-        isPutAside: true,
-        hosts: undefined,
-        allowedDestinations: undefined,
-        formerly: [...(old.formerly ?? []), { identity: identityOf(old), until: new Date().toISOString() }],
-      },
-      { volumeId: made.branch.volumeId, ...takenOver },
-    ]),
+    registry.replace(old.id, volumeId, { aside, reason: 'restore', isOwnHistory }),
   );
+  const branch = readShown(home, volumeId);
   for (const line of notice) progress(line);
   const ran = journal.entry.running.length > 0;
   await completeBranchChange(context, journal, onDirectory);
-  return { entry: { ...made.branch, ...takenOver }, ran, notice };
+  return { branch, ran, notice };
 }
 
-/** The steps after the names are exchanged, which may be repeated. The caller holds the same locks. */
+/** The steps after the exchange, which may be repeated. The caller holds the same locks. */
 export async function completeBranchChange(
   context: Context,
   journal: Journal,
@@ -126,9 +108,8 @@ export async function completeBranchChange(
 ): Promise<void> {
   const { root: home, timeoutMs, progress } = context;
   const { formerId, nextId, isDiscarded } = journal.entry.exchange!;
-  const [former, next] = BranchRegistry.use(home, ({ all }) =>
-    [formerId, nextId].map((id) => all.find(({ volumeId }) => volumeId === id)),
-  );
+  const registry = readRegistry(home);
+  const [former, next] = [registry.holderOf(formerId), registry.holderOf(nextId)];
   const [oldRoot, root] = [formerId, nextId].map((id) => branchDirectory(context.layout, id));
   const isWhole = former?.state === 'ready';
   if (isWhole) await retireComputes(oldRoot!, root!);
@@ -143,9 +124,9 @@ export async function completeBranchChange(
         progress(`warning: the backups of the previous state were not closed: ${errorMessage(err)}`),
       );
     // A branch may have been made from it since a kill.
-    const isShared = BranchRegistry.use(home, (registry) => registry.sharing(formerId).length > 0);
+    const isShared = readRegistry(home).sharing(formerId).length > 0;
     if (former && isDiscarded && !isShared) await removeBranch(home, former);
-    else if (isWhole) await keep(context, former, next!.name);
+    else if (isWhole) await keep(context, former, next!);
     await journal.end();
   }
 }
@@ -164,12 +145,10 @@ export async function resumeBranch(
 }
 
 /** Takes the branch's password from its previous state, and says who still has that state's data. */
-async function keep(context: Context, kept: Branch, name: string): Promise<void> {
+async function keep(context: Context, kept: Branch, { id, name }: Branch): Promise<void> {
   const { root: home, progress } = context;
   progress(`the previous state is kept as branch "${kept.name}"`);
-  const children = BranchRegistry.use(home, ({ all, volumes, main }) =>
-    all.filter((one) => !one.isPutAside && parentOf(volumes, one, main.volumeId) === name),
-  );
+  const children = readRegistry(home).all.filter((one) => !isKept(one) && one.parentBranchId === id);
   if (children.length > 0)
     progress(
       `branches made from "${name}" keep their data until they are reset: ${children.map((one) => one.name).join(', ')}`,

@@ -1,6 +1,6 @@
 /**
- * The steps of replace-volume.ts for main: it stops the computes in the cluster's directory, gives the name "main" to
- * another branch, and starts them again. They keep their ports, sockets and logs. The former main remains as an
+ * The steps of replace-volume.ts for main: it stops the computes in the cluster's directory, points main at
+ * another volume, and starts them again. They keep their ports, sockets and logs. The former main remains as an
  * ordinary branch.
  */
 import { removeLastPrimary } from '../../compute/failover/last-primary.js';
@@ -17,7 +17,7 @@ import { ensureDirectory, stopComputes } from '../branches/registry/branch-direc
 import { assertUnused } from '../branches/delete/delete.js';
 import { changeBranches, syncBranches } from '../branches/registry/hosts.js';
 import { periodBegin } from '../branches/registry/main-times.js';
-import { BranchRegistry, type Branch } from '../branches/registry/registry.js';
+import { MAIN, readRegistry, type Branch } from '../branches/registry/registry.js';
 import { endDaemon } from '../daemons/daemon-process.js';
 import { startCluster, startStorageNode } from '../daemons/start.js';
 import { stopCompute } from '../daemons/stop.js';
@@ -36,7 +36,7 @@ import { putAside, takeOver, type TakenOver } from './take-over.js';
 import type { ComputeInfo } from '../records/manifest.js';
 
 const STOP_MS = 30_000;
-/** The server runs meanwhile. Backups that take longer continue until the previous state is given up. */
+/** The server runs meanwhile. Backups that take longer continue until the previous state is deleted. */
 const ARCHIVE_MS = 20_000;
 
 interface Stopped {
@@ -78,7 +78,8 @@ export async function changeMain(
   await assertHasLastSegment(root, next);
   await stopComputes(nextDirectory);
   const reason =
-    stopped?.reason ?? (following ? 'rewind' : next.keptAt === undefined ? 'restore' : 'undo-restore');
+    stopped?.reason ??
+    (following ? 'rewind' : readRegistry(root).mainUntil(next.volumeId) ? 'undo-restore' : 'restore');
   await following?.prepare();
   const taken = following
     ? { timeline: following.timeline, notice: [] }
@@ -93,12 +94,14 @@ export async function changeMain(
   await stopped?.assertIdle();
   // The former volume's epochs are meaningless in the next.
   removeLastPrimary(volume.socketDir);
-  const entry = { ...next, timeline: taken.timeline };
-  await changeBranches(root, (registry) => registry.setMain(entry, aside, reason, begin));
+  await changeBranches(root, (registry) => {
+    registry.changeVolume(next.volumeId, { timeline: taken.timeline });
+    registry.replace(MAIN, next.volumeId, { aside, reason, begin });
+  });
   // This must happen before anybody starts it as a branch. With several hosts, its primary may still be
   // running. And the clients of an upgrade have waited long enough.
-  const isPutAside = !others && !stopped;
-  if (isPutAside) await putAside(context, asideDirectory);
+  const isIsolated = !others && !stopped;
+  if (isIsolated) await putAside(context, asideDirectory);
   progress(`the previous state is kept as branch "${aside}"`);
   const startedAtMs = await completeChange(context, {
     journal,
@@ -106,7 +109,7 @@ export async function changeMain(
     running,
     nodes,
     others,
-    isPutAside,
+    isIsolated,
   });
   return { ...taken, running: running.length > 0 || others?.isRunning === true, startedAtMs };
 }
@@ -145,28 +148,28 @@ export async function finishMainChange(context: Context, journal: Journal): Prom
   const { formerId } = entry.exchange!;
   await resumeNodes(context, entry);
   // Release 0.5 had no mark for missing settings.
-  if (BranchRegistry.use(layout.root, ({ main }) => main.history === undefined))
-    await changeBranches(layout.root, (registry) => {
-      const { main, history } = registry;
-      registry.change([{ volumeId: main.volumeId, history, awaitsSettings: true }]);
-    });
+  const { volumeId, settingsFrom } = readRegistry(layout.root).main;
+  if (settingsFrom === null)
+    await changeBranches(layout.root, (registry) =>
+      registry.changeBranch(volumeId, { settingsFrom: formerId }),
+    );
   // An earlier release removes it only after the exchange.
   if (manifest.computes.every(({ name }) => computePid(layout, name) === null))
     removeLastPrimary(manifest.volume.socketDir);
   const [others, nodes] = [await OtherHosts.find(context), runningNodes(context)];
   const running = computesOf(context, entry);
-  await completeChange(context, { journal, formerId, running, nodes, others, isPutAside: false });
+  await completeChange(context, { journal, formerId, running, nodes, others, isIsolated: false });
 }
 
 /** Gives main the settings that a change on any host has not. Returns that change; null: main has them. */
 export async function finishMainSettings(
   context: Context,
 ): Promise<NonNullable<Replacement['exchange']> | null> {
-  const formerId = BranchRegistry.use(context.root, ({ settingsSource }) => settingsSource);
-  if (formerId === null) return null;
+  const formerId = readRegistry(context.root).main.settingsFrom;
+  if (!formerId) return null;
   context.progress('giving main the settings of history and backups that it had before its last change');
   // The daemons are left alone: a command on another host may still be starting them.
-  const nothing = { journal: null, running: [], nodes: [], others: null, isPutAside: false };
+  const nothing = { journal: null, running: [], nodes: [], others: null, isIsolated: false };
   await completeChange(context, { ...nothing, formerId });
   return { formerId, nextId: context.manifest.cluster.mainId };
 }
@@ -192,7 +195,7 @@ interface Exchanged {
   /** The storage nodes of this host that are to run. */
   readonly nodes: readonly string[];
   readonly others: OtherHosts | null;
-  readonly isPutAside: boolean;
+  readonly isIsolated: boolean;
 }
 
 /**
@@ -201,7 +204,7 @@ interface Exchanged {
  * must not hold up the change that leads away from it; missing settings stay marked in the registry.
  */
 async function completeChange(context: Context, options: Exchanged): Promise<number> {
-  const { formerId, running, nodes, others, isPutAside } = options;
+  const { formerId, running, nodes, others, isIsolated } = options;
   const { root, timeoutMs, progress } = context;
   const asideDirectory = branchDirectory(context.layout, formerId);
   const resume = async (): Promise<number> => {
@@ -218,7 +221,7 @@ async function completeChange(context: Context, options: Exchanged): Promise<num
     progress(
       `warning: ${errorMessage(restarted.reason)}; gateways may stay with the former main until each storage node is restarted`,
     );
-  if (!isPutAside) await putAside(context, asideDirectory);
+  if (!isIsolated) await putAside(context, asideDirectory);
   if (settings.status === 'fulfilled') {
     const closing = { timeoutMs: Math.min(timeoutMs, ARCHIVE_MS), warn: progress };
     await closeBackups(asideDirectory, closing).catch((err: unknown) =>
@@ -241,17 +244,16 @@ async function completeChange(context: Context, options: Exchanged): Promise<num
 /** Gives main the settings of history and backups that the volume before it had, unless it has them. */
 function takeSettings({ root: home, timeoutMs }: Operation): Promise<void> {
   return untilAnswered(timeoutMs, async () => {
-    const sourceNow = (): string | null => BranchRegistry.use(home, ({ settingsSource }) => settingsSource);
-    const source = sourceNow();
-    if (source === null) return;
+    const source = readRegistry(home).main.settingsFrom;
+    if (!source) return;
     const settings = await nodeSettingsOf(home, source);
     // Another host may have done this meanwhile, and closed the backups that were just read.
     await syncBranches(home);
-    if (sourceNow() !== source) return;
-    const { history, main } = BranchRegistry.use(home, ({ history, main }) => ({ history, main }));
+    const { history, main } = readRegistry(home);
+    if (main.settingsFrom !== source) return;
     await adoptNodeSettings(home, settings, history);
     await changeBranches(home, (registry) =>
-      registry.change([{ volumeId: main.volumeId, awaitsSettings: undefined }]),
+      registry.changeBranch(main.volumeId, { settingsFrom: undefined }),
     );
   });
 }
@@ -265,7 +267,7 @@ function withoutSettings(err: unknown): unknown {
 
 /** The nodes do this too, but not before the command returns. */
 async function publishHistory(home: string): Promise<void> {
-  const { history, main } = BranchRegistry.use(home, ({ history, main }) => ({ history, main }));
+  const { history, main } = readRegistry(home);
   const place = (await nodeSettingsOf(home, main.volumeId)).backups?.place;
   if (!place) return;
   const store = openStore(place, BRIEFLY);

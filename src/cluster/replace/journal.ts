@@ -11,12 +11,12 @@ import { replaceFile } from '../../base/replace-file.js';
 import { TEXT } from '../../base/rules.js';
 import { parseStored, TEXTS, withFields } from '../../base/stored-json.js';
 import { syncPath } from '../../base/sync-path.js';
-import { BranchRegistry, MAIN } from '../branches/registry/registry.js';
+import { MAIN, readRegistry } from '../branches/registry/registry.js';
 import { clusterLayout } from '../directory/layout.js';
 import { isHeld, replacementLock, whileReplacing } from '../directory/lock.js';
 
 export interface Replacement {
-  /** The identity of the branch that gets another volume, or MAIN. */
+  /** The ID of the branch that gets another volume. */
   readonly identity: string;
   /** The name of the branch that is made to take its place; absent: that one existed before. */
   readonly temporary?: string | undefined;
@@ -95,10 +95,7 @@ export class Journal {
 
 /** Whether a replacement was interrupted, on this host or another. */
 export function isInterrupted(home: string): boolean {
-  return (
-    Journal.interrupted(home).length > 0 ||
-    BranchRegistry.use(home, ({ settingsSource }) => settingsSource !== null)
-  );
+  return Journal.interrupted(home).length > 0 || Boolean(readRegistry(home).main.settingsFrom);
 }
 
 /** Whether a command is changing main, or was interrupted at it. */
@@ -106,7 +103,7 @@ export function isChangingMain(home: string): boolean {
   return (
     idsIn(home).some((id) => read<Replacement>(fileOf(home, id), REPLACEMENT)?.identity === MAIN) ||
     earlierFiles(home).some((file) => existsSync(file)) ||
-    BranchRegistry.use(home, ({ settingsSource }) => settingsSource !== null)
+    Boolean(readRegistry(home).main.settingsFrom)
   );
 }
 
@@ -136,7 +133,7 @@ function earlierEntry(home: string): Replacement {
   const [upgrade, change] = earlierFiles(home).map((file) =>
     read<Replacement & { branch?: string; mainId?: string }>(file),
   );
-  const nextId = BranchRegistry.use(home, ({ main }) => main.volumeId);
+  const nextId = readRegistry(home).main.volumeId;
   const { branch, mainId: formerId = nextId } = upgrade ?? {};
   const exchange =
     change?.exchange ?? upgrade?.exchange ?? (formerId === nextId ? null : { formerId, nextId });

@@ -4,7 +4,7 @@
  *
  * 1. Prepare the next volume, as a branch under a temporary name.
  * 2. Stop the computes.
- * 3. Exchange the names, in one transaction of the registry.
+ * 3. Point the branch at the next volume, in one transaction of the registry.
  * 4. Complete the change: carry settings over, start the computes, and put the former volume aside.
  *
  * Invariant: the registry alone says whether step 3 has happened. If it has, step 4 is repeated. Otherwise the computes
@@ -13,7 +13,7 @@
 import { errorMessage } from '../../base/errors.js';
 import { removeTemporary } from '../branches/delete/delete.js';
 import { syncBranches } from '../branches/registry/hosts.js';
-import { BranchRegistry, identityOf, MAIN, type Branch } from '../branches/registry/registry.js';
+import { MAIN, readRegistry, type Branch } from '../branches/registry/registry.js';
 import { whileChanging, whileResetting } from '../directory/lock.js';
 import type { Context } from '../operation/context.js';
 import { completeBranchChange, resumeBranch } from './change-branch.js';
@@ -102,11 +102,10 @@ async function finish(given: Context, journal: Journal): Promise<void> {
   }
 }
 
-/** The entry that has the name now; undefined if the branch was deleted. */
+/** Undefined if the branch was deleted. */
 function holderOf(home: string, { identity }: Replacement): Branch | undefined {
-  return BranchRegistry.use(home, ({ main, all }) =>
-    identity === MAIN ? main : all.find((one) => identityOf(one) === identity && one.state === 'ready'),
-  );
+  const branch = readRegistry(home).withId(identity);
+  return branch?.state === 'ready' ? branch : undefined;
 }
 
 function isExchanged(home: string, entry: Replacement): boolean {
@@ -116,8 +115,6 @@ function isExchanged(home: string, entry: Replacement): boolean {
 /** Whether there is anything to undo. If not, a refusal need not wait for the lock. */
 function hasBegun(home: string, { running, exchange, temporary }: Replacement): boolean {
   return (
-    running.length > 0 ||
-    exchange !== undefined ||
-    BranchRegistry.use(home, ({ all }) => all.some(({ name }) => name === temporary))
+    running.length > 0 || exchange !== undefined || readRegistry(home).find(temporary ?? '') !== undefined
   );
 }

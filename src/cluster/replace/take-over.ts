@@ -28,8 +28,8 @@ import { whileWritten } from '../computes/own-writer.js';
 import { readNodeSettings, untilAnswered } from '../branches/backups/node-settings.js';
 import type { Operation } from '../operation/operation.js';
 import { formerStates } from './former-states.js';
-import { changeBranches } from '../branches/registry/hosts.js';
-import { BranchRegistry, type Branch } from '../branches/registry/registry.js';
+import { changeVolume } from '../branches/registry/hosts.js';
+import { directoryOf, readRegistry, type Branch } from '../branches/registry/registry.js';
 import { newest, readCopy } from '../branches/copy-notice.js';
 import { withNodes, type NodeClients } from '../connections/node-clients.js';
 
@@ -63,11 +63,9 @@ export async function takeOver(
   options: TakeOverOptions,
 ): Promise<TakenOver> {
   const { next, replacedId, isContinued } = options;
-  const { root, volumes } = BranchRegistry.use(home, (registry) => ({
-    root: registry.directory(next),
-    volumes: registry.volumes,
-  }));
-  const { nearestId, earlier } = formerStates(volumes, next.volumeId, replacedId);
+  const [root, registry] = [directoryOf(home, next), readRegistry(home)];
+  const { volumes } = registry;
+  const { nearestId, earlier } = formerStates(registry, next.volumeId, replacedId);
   const replaced = await readState(home, replacedId);
   const former = nearestId === null || nearestId === replacedId ? null : await readState(home, nearestId);
   return withWriter(root, timeoutMs, async (nodes, epoch) => {
@@ -88,7 +86,7 @@ export async function takeOver(
     const { timeline: id, warning } = replaced.place
       ? await claimTimeline(openStore(replaced.place, BRIEFLY), replacedId, newestHere + 1)
       : { timeline: newestHere + 1, warning: null };
-    await changeBranches(home, (registry) => registry.change([{ volumeId: next.volumeId, timeline: id }]));
+    await changeVolume(home, next.volumeId, { timeline: id });
     const timeline = { ...nextTimeline(own, forked.timeline, shared), id };
     const slotsBefore = slotsFileOf(copy.files);
     // The WAL for wal_keep_size stays. The first checkpoint says anew how much that is.

@@ -14,7 +14,7 @@ import { operationOf, type Operation, type OperationRequest } from '../operation
 import { changeMain, withStorage } from '../replace/change-main.js';
 import { isInterrupted } from '../replace/journal.js';
 import { finishReplacements, replaceVolume } from '../replace/replace-volume.js';
-import { BranchRegistry, MAIN, type Branch } from '../branches/registry/registry.js';
+import { MAIN, readRegistry, type Branch } from '../branches/registry/registry.js';
 import { Cluster } from '../records/cluster.js';
 import type { KeptVolume } from '../records/cluster-info.js';
 import { KeptVolumes } from '../records/kept-volumes.js';
@@ -115,9 +115,11 @@ export async function restoreInPlace(options: RestoreOptions): Promise<RestoredI
 /** Lists the states that earlier restores have kept, the newest last. */
 export function keptStates(root: string): KeptState[] {
   const former = keptVolumes(root).map(({ name, keptAt }) => ({ name, keptAt }));
-  const branches = BranchRegistry.use(root, ({ all }) =>
-    all.flatMap(({ name, keptAt }) => (keptAt === undefined ? [] : { name, keptAt })),
-  );
+  const registry = readRegistry(root);
+  const branches = registry.all.flatMap(({ name, volumeId }) => {
+    const keptAt = registry.mainUntil(volumeId);
+    return keptAt === undefined ? [] : { name, keptAt };
+  });
   return [...former, ...branches].sort((a, b) => (a.keptAt < b.keptAt ? -1 : 1));
 }
 
@@ -129,26 +131,23 @@ function keptVolumes(root: string): KeptVolume[] {
 export interface ShownPeriod extends MainPeriod {
   /** ISO 8601; null: it has not ended. */
   readonly until: string | null;
-  /** The branch that has the volume now; null: it was given up, or is not known. */
+  /** The branch that has the volume now; null: that was deleted, or is not known. */
   readonly branch: string | null;
 }
 
 /** Main's history, the earliest period first. */
 export function shownHistory(root: string): ShownPeriod[] {
-  return BranchRegistry.use(root, ({ history, main, all }) =>
-    history.map((period, i) => ({
-      ...period,
-      until: history[i + 1]?.since ?? null,
-      branch: [main, ...all].find(({ volumeId }) => volumeId === period.volumeId)?.name ?? null,
-    })),
-  );
+  const registry = readRegistry(root);
+  return registry.history.map((period, i, history) => ({
+    ...period,
+    until: history[i + 1]?.since ?? null,
+    branch: registry.holderOf(period.volumeId ?? '')?.name ?? null,
+  }));
 }
 
 /** Whether restoreInPlace treats this text as a name rather than as a time or an LSN. */
 export function isName(root: string, text: string): boolean {
-  return [...keptStates(root), ...BranchRegistry.use(root, ({ all }) => all)].some(
-    ({ name }) => name === text,
-  );
+  return [...keptStates(root), ...readRegistry(root).all].some(({ name }) => name === text);
 }
 
 /**
@@ -189,7 +188,7 @@ async function branchAt(
 }
 
 function branchOf(home: string, name: string): Branch {
-  const branch = BranchRegistry.use(home, (registry) => registry.find(name));
+  const branch = readRegistry(home).find(name);
   if (branch?.state !== 'ready') throw unknown(home, name);
   if (!branch.password) return branch;
   throw new DbError('RESTORE_OWN_PASSWORD', `the password of branch "${name}" would then open main`, {

@@ -6,29 +6,26 @@ import { randomUUID } from 'node:crypto';
 import { DbError } from '../../base/errors.js';
 import { parseMoment } from '../../engine/moment.js';
 import { makeBranch, type CreateBranchOptions, type CreatedBranch } from '../branches/create/create.js';
-import { assertGivenUp, assertUnused } from '../branches/delete/delete.js';
+import { assertDeletable, assertUnused } from '../branches/delete/delete.js';
 import { assertInitSql, digestOf, storedInitSql } from '../branches/init-sql/stored-script.js';
 import { homeOf, type BranchAt } from '../branches/registry/branch-directory.js';
 import { syncBranches } from '../branches/registry/hosts.js';
 import { withSuffix } from '../branches/registry/names.js';
 import {
-  BranchRegistry,
-  identityOf,
-  isOfLine,
+  directoryOf,
   MAIN,
   needsSetUp,
-  parentOf,
+  readRegistry,
   type Branch,
-  type Lasting,
+  type BranchRegistry,
 } from '../branches/registry/registry.js';
-import { shownBranch, type ShownBranch } from '../branches/registry/shown.js';
 import { withCluster, type Context } from '../operation/context.js';
 import type { Operation, OperationRequest } from '../operation/operation.js';
-import { hasMask, isMasked } from '../records/branch-rules.js';
+import { isMasked, masks, type Lasting } from '../records/branch-entries.js';
 import { whileChanging, whileResetting } from '../directory/lock.js';
 import { nodeSettingsOf } from '../branches/backups/node-settings.js';
 import { shellWord } from '../../base/shell-word.js';
-import { changeBranch, type OnDirectory } from '../replace/change-branch.js';
+import { exchangeBranch, type ChangedBranch, type OnDirectory } from '../replace/change-branch.js';
 import { Journal } from '../replace/journal.js';
 import { finishReplacements, replaceVolume } from '../replace/replace-volume.js';
 import { isName } from './in-place.js';
@@ -52,18 +49,13 @@ export interface RestoreBranchOptions extends OperationRequest, Pick<CreateBranc
   readonly onDirectory?: OnDirectory | undefined;
 }
 
-export interface RestoredBranch {
-  readonly branch: ShownBranch;
+export interface RestoredBranch extends ChangedBranch {
   /** The name of the branch that it was restored from. */
   readonly from: string;
   /** The name of the previous state; null: it was deleted. */
   readonly keptAs: string | null;
   /** For -D. */
   readonly root: string;
-  /** Its server ran before, and so runs again. */
-  readonly ran: boolean;
-  /** Those of its progress lines that say what is disabled or empty now. */
-  readonly notice: readonly string[];
 }
 
 /** What a restore is going to do, by the registry as it is now. */
@@ -86,7 +78,7 @@ export async function restoreBranch(options: RestoreBranchOptions): Promise<Rest
     await options.onDirectory?.(first.oldRoot);
     await assertNoBackupsOfMask(home, first, options);
     const temporary = withSuffix(first.old.name, `_new_${randomUUID().slice(0, 8)}`);
-    const planned = { identity: identityOf(first.old), temporary, isLocked: false };
+    const planned = { identity: first.old.id, temporary, isLocked: false };
     return replaceVolume(context, planned, async (journal) => {
       const prepared = await prepare(context, first, temporary, options);
       if (prepared) await options.onCopy?.(prepared);
@@ -116,17 +108,15 @@ function planOf(home: string, options: RestoreBranchOptions, replacement?: strin
     throw new DbError('BRANCH_PROTECTED', 'cannot reset or restore the main branch with this command', {
       hint: 'Restore it with: aurora restore --to MOMENT',
     });
-  return BranchRegistry.use(home, (registry) => {
-    const old = registry.getReady(name);
-    if (preserveAs !== undefined) registry.assertFree(preserveAs);
-    const from = sourceOf(registry, old, registry.main.volumeId, source);
-    const other = registry.find(from.name);
-    const isOwnHistory = from.name === name || (other !== undefined && isOfLine(old, other));
-    // The new one would share pages with it.
-    const keepsPreviousState = preserveAs !== undefined || options.keeps === true || from.name === name;
-    if (!keepsPreviousState || old.isProtected) assertGivenUp(registry, old, replacement);
-    return { old, oldRoot: registry.directory(old), from, isOwnHistory, keepsPreviousState };
-  });
+  const registry = readRegistry(home);
+  const old = registry.getReady(name);
+  if (preserveAs !== undefined) registry.assertFree(preserveAs);
+  const from = sourceOf(registry, old, source);
+  const isOwnHistory = from.name === name || registry.isOfLine(old, registry.find(from.name));
+  // The new one would share pages with it.
+  const keepsPreviousState = preserveAs !== undefined || options.keeps === true || from.name === name;
+  if (!keepsPreviousState || old.isProtected) assertDeletable(registry, old, replacement);
+  return { old, oldRoot: directoryOf(home, old), from, isOwnHistory, keepsPreviousState };
 }
 
 /** The new volume would take over the branch's backups, and send its pages there. Throws BRANCH_MASKED. */
@@ -135,9 +125,10 @@ async function assertNoBackupsOfMask(
   { old, oldRoot, from }: Plan,
   { initSql }: RestoreBranchOptions,
 ): Promise<void> {
+  const registry = readRegistry(home);
   const willBeMasked =
-    hasMask(initSql === undefined ? old : { initSqlDigest: digestOf(initSql) }) ||
-    BranchRegistry.use(home, (registry) => isMasked(registry.volumes, registry.find(from.name)));
+    masks(initSql === undefined ? old : { initSqlDigest: digestOf(initSql) }) ||
+    isMasked(registry.stored, (registry.find(from.name) ?? registry.main).volumeId);
   if (!willBeMasked || !(await nodeSettingsOf(oldRoot, old.volumeId)).backups?.place) return;
   throw new DbError(
     'BRANCH_MASKED',
@@ -149,7 +140,7 @@ async function assertNoBackupsOfMask(
 /** The set-up was chosen by the first plan, without the lock. Throws CLUSTER_CHANGED. */
 function assertSameBranch(first: Plan, now: Plan): void {
   const essence = ({ old, isOwnHistory }: Plan): string =>
-    JSON.stringify([identityOf(old), old.initSqlDigest, needsSetUp(old) && isOwnHistory]);
+    JSON.stringify([old.id, old.initSqlDigest, needsSetUp(old) && isOwnHistory]);
   if (essence(first) !== essence(now))
     throw new DbError('CLUSTER_CHANGED', `another command has changed branch "${now.old.name}" meanwhile`, {
       hint: 'Run the command again.',
@@ -191,8 +182,9 @@ async function prepare(
   const { createAndSetUp } = await import('../branches/create/set-up.js');
   const { root: home, timeoutMs, cancellation } = context;
   // A kept state has the branch's password of the time in its history, and a new one at its end.
-  const formerPasswords = BranchRegistry.use(home, ({ all }) =>
-    all.flatMap((one) => (plan.isOwnHistory && isOfLine(plan.old, one) ? (one.password ?? []) : [])),
+  const registry = readRegistry(home);
+  const formerPasswords = registry.all.flatMap((one) =>
+    plan.isOwnHistory && registry.isOfLine(plan.old, one) ? (one.password ?? []) : [],
   );
   const deletion = watchDeletion(home, plan.old);
   const initSqlSignal = AbortSignal.any([deletion.signal, options.initSqlSignal ?? []].flat());
@@ -216,10 +208,8 @@ function watchDeletion(home: string, branch: Branch): { signal: AbortSignal; end
   const deleted = new AbortController();
   const timer = setInterval(() => {
     try {
-      BranchRegistry.use(home, (registry) => {
-        if (!registry.all.some((one) => identityOf(one) === identityOf(branch)))
-          throw registry.unknown(branch.name);
-      });
+      const registry = readRegistry(home);
+      if (!registry.withId(branch.id)) throw registry.unknown(branch.name);
     } catch (err) {
       deleted.abort(err);
     }
@@ -254,9 +244,7 @@ async function exchange(
   const { root: home } = context;
   const aside = options.preserveAs ?? freeName(home, old.name);
   // The source's history may have led to the old one, whose pages are shared then.
-  const keepsPreviousState =
-    plan.keepsPreviousState ||
-    BranchRegistry.use(home, (registry) => registry.sharing(old.volumeId).length > 0);
+  const keepsPreviousState = plan.keepsPreviousState || readRegistry(home).sharing(old.volumeId).length > 0;
   const change = {
     old,
     made,
@@ -266,31 +254,25 @@ async function exchange(
     onDirectory: options.onDirectory,
     lacksUnlogged: !options.onCopy,
   };
-  const { entry, ran, notice } = await changeBranch(context, journal, change);
-  const branch = BranchRegistry.use(home, ({ volumes }) => shownBranch(volumes, entry));
+  const { branch, ran, notice } = await exchangeBranch(context, journal, change);
   return { branch, from: from.name, keptAs: keepsPreviousState ? aside : null, root: made.root, ran, notice };
 }
 
 /** Throws BRANCH_UNKNOWN, BRANCH_NO_PARENT. */
-function sourceOf(
-  registry: BranchRegistry,
-  branch: Branch,
-  mainId: string,
-  { name: wanted, moment }: BranchAt,
-): BranchAt {
+function sourceOf(registry: BranchRegistry, branch: Branch, { name: wanted, moment }: BranchAt): BranchAt {
   if (wanted === '^self') return { name: branch.name, moment };
   if (wanted !== '^parent') return { name: wanted === MAIN ? MAIN : registry.get(wanted).name, moment };
-  const parent = parentOf(registry.volumes, branch, mainId);
-  if (parent !== null) return { name: parent, moment };
+  const parent = registry.withId(branch.parentBranchId);
+  if (parent) return { name: parent.name, moment };
   throw new DbError('BRANCH_NO_PARENT', `the parent of branch "${branch.name}" no longer exists`);
 }
 
 /** Returns an unused name with the present time: dev_old_20261221_101503. */
 function freeName(home: string, name: string): string {
   const stamp = new Date().toISOString().replace(/\..*/, '').replace(/[-:]/g, '').replace('T', '_');
-  const taken = new Set(BranchRegistry.use(home, ({ all }) => all.map((branch) => branch.name)));
+  const registry = readRegistry(home);
   for (let n = 1; ; n++) {
     const candidate = withSuffix(name, `_old_${stamp}${n === 1 ? '' : `_${n}`}`);
-    if (!taken.has(candidate)) return candidate;
+    if (!registry.find(candidate)) return candidate;
   }
 }

@@ -3,7 +3,8 @@ import { errorMessage, isDbError } from '../../base/errors.js';
 import { sameConfiguration, type Member } from '../../engine/quorum/index.js';
 import { removeRemains } from '../branches/delete/delete.js';
 import { syncBranches } from '../branches/registry/hosts.js';
-import { BranchRegistry, MAIN, type Branch } from '../branches/registry/registry.js';
+import { directoryOf, MAIN, readRegistry, type Branch } from '../branches/registry/registry.js';
+import type { Entry } from '../records/branch-entries.js';
 import { Cluster } from '../records/cluster.js';
 import { enter, retire, takeOut } from '../members/entry-and-exit.js';
 import { statusesOf, type Steps } from '../members/steps.js';
@@ -55,8 +56,7 @@ export async function syncBranchMembers(session: Session, options: SyncOptions =
  */
 export async function removeUnfinishedBranches(session: Session): Promise<void> {
   const { home, waiter } = session;
-  const unfinished = (): Branch[] =>
-    BranchRegistry.use(home, ({ all }) => all.filter(({ state }) => state !== 'ready'));
+  const unfinished = (): Branch[] => readRegistry(home).all.filter(({ state }) => state !== 'ready');
   // With the lock of changes no command is creating or deleting a branch, except in a set-up, which has its own lock.
   const removeAll = async (): Promise<void> => {
     for (const { name } of unfinished().sort((a, b) => b.createdAt.localeCompare(a.createdAt)))
@@ -83,22 +83,20 @@ export function haveBranchesOtherMembers(home: string): boolean {
 /** Parents come first, because a new node's copy of a branch shares the pages of its parent. */
 function branchesOf(home: string): BranchAt[] {
   const firstId = Cluster.use(home, ({ manifest }) => manifest.stored.volumeId);
-  return BranchRegistry.use(home, (registry) => {
-    const { volumes } = registry;
-    const depthOf = ({ parentId }: Branch): number => {
-      const parent = volumes.find(({ volumeId }) => volumeId === parentId);
-      return parent && parentId !== firstId ? 1 + depthOf(parent) : 0;
-    };
-    return volumes
-      .filter(({ state, volumeId }) => state === 'ready' && volumeId !== firstId)
-      .sort((a, b) => depthOf(a) - depthOf(b))
-      .map((branch) => ({
-        volumeId: branch.volumeId,
-        root: registry.directory(branch),
-        servedIn: branch.name === MAIN ? home : registry.directory(branch),
-        label: branch.isGivenUp ? 'a branch that was given up' : `branch "${branch.name}"`,
-      }));
-  });
+  const registry = readRegistry(home);
+  const depthOf = ({ parentId }: Entry): number => {
+    const parent = registry.entry(parentId);
+    return parent && parentId !== firstId ? 1 + depthOf(parent) : 0;
+  };
+  return registry.stored
+    .filter(({ state, volumeId }) => state === 'ready' && volumeId !== firstId)
+    .sort((a, b) => depthOf(a) - depthOf(b))
+    .map(({ volumeId, branch }) => ({
+      volumeId,
+      root: directoryOf(home, { volumeId }),
+      servedIn: branch?.id === MAIN ? home : directoryOf(home, { volumeId }),
+      label: branch ? `branch "${branch.name}"` : 'a former state, whose pages a branch still shares,',
+    }));
 }
 
 async function syncBranch(

@@ -1,6 +1,6 @@
 /** Why the moves of a spread cluster make no progress, in words, for the commands that wait for them. */
 import { nodeHealth, nodeProblems } from '../../net/node-problems.js';
-import { BranchRegistry } from '../branches/registry/registry.js';
+import { readRegistry } from '../branches/registry/registry.js';
 import type { AskedMember } from '../connections/lost-nodes.js';
 
 type Asked = Pick<AskedMember, 'id' | 'status'>;
@@ -28,13 +28,13 @@ export function moveObstacles(home: string, members: readonly Asked[]): string[]
 
 /** Returns a function that puts the names of branches in place of their volumes, which is all that nodes know. */
 export function branchNamer(home: string): (text: string) => string {
-  const branches = BranchRegistry.use(home, ({ volumes }) => volumes.filter(({ isGivenUp }) => !isGivenUp));
+  const branches = readRegistry(home).stored.filter(({ branch }) => branch);
   return (text) =>
     branches.reduce(
-      (named, { volumeId, name, state }) =>
+      (named, { volumeId, branch, state }) =>
         named.replaceAll(
           `volume ${volumeId}`,
-          () => `${state === 'ready' ? '' : 'the unfinished '}branch "${name}"`,
+          () => `${state === 'ready' ? '' : 'the unfinished '}branch "${branch!.name}"`,
         ),
       text,
     );

@@ -11,8 +11,8 @@ import { newestCommit } from '../branches/create/create.js';
 import { deleteBranch } from '../branches/delete/delete.js';
 import { homeOf } from '../branches/registry/branch-directory.js';
 import { syncBranches } from '../branches/registry/hosts.js';
-import { beforeUpgrade } from '../branches/registry/main-history.js';
-import { BranchRegistry, MAIN, type Branch } from '../branches/registry/registry.js';
+import { beforeUpgrade } from './before-upgrade.js';
+import { MAIN, readRegistry, type Branch } from '../branches/registry/registry.js';
 import { createAndSetUp } from '../branches/create/set-up.js';
 import { whileWritten } from '../computes/own-writer.js';
 import { stopInOrder } from '../daemons/stop.js';
@@ -123,13 +123,9 @@ export function undoUpgrade(operation: Operation): Promise<Upgraded> {
   return asOnlyUpgrade(operation, async (context, finished) => {
     const { root: home, manifest, progress, warn } = context;
     const present = majorOf(context.manifest.volume).postgresMajor;
-    const { before, former } = BranchRegistry.use(home, ({ volumes, main, all }) => {
-      const before = beforeUpgrade(volumes, main);
-      return {
-        before,
-        former: all.find((one) => one.volumeId === before?.volumeId && one.state === 'ready'),
-      };
-    });
+    const registry = readRegistry(home);
+    const before = beforeUpgrade(registry);
+    const former = registry.all.find((one) => one.volumeId === before?.volumeId && one.state === 'ready');
     if (!former && finished) return finished;
     if (!former)
       throw new DbError(
@@ -264,9 +260,7 @@ export async function recover(context: Context): Promise<Upgraded | null> {
   // The journal of an earlier release has no warnings.
   if (cautions && !completed.warnings) for (const line of warningsOf(cautions)) context.warn(line);
   const { formerId } = completed.exchange!;
-  const kept = BranchRegistry.use(context.root, ({ all }) =>
-    all.find(({ volumeId }) => volumeId === formerId),
-  );
+  const kept = readRegistry(context.root).holderOf(formerId);
   return { ...unchanged(context), keptAs: kept?.name ?? null, ...(cautions && { cautions }) };
 }
 

@@ -3,7 +3,7 @@ import { DbError } from '../../base/errors.js';
 import type { Accepted, Ballot, Value } from './types.js';
 
 /** The limit of a value's text, in UTF-8. */
-export const TEXT_BYTES_MAX = 64 * 1024;
+export const TEXT_BYTES_MAX = 128 * 1024;
 /**
  * How many other changes may come between two attempts of a change before it can no longer tell whether it
  * took effect.

@@ -1,6 +1,6 @@
 import assert from 'node:assert/strict';
+import { day, earlier as record, registryOf } from '../../helpers/registry.js';
 import { formerStates } from '../../../src/cluster/replace/former-states.js';
-import type { Branch } from '../../../src/cluster/branches/registry/registry.js';
 import { sharedUpTo } from '../../../src/cluster/replace/take-over.js';
 import type { ControlState } from '../../../src/engine/control/index.js';
 import { withoutCronJobs } from '../../../src/engine/copies/inherited.js';
@@ -78,16 +78,16 @@ describe('the timeline of a restore', () => {
 });
 
 describe('the former states of a volume that is replaced', () => {
-  const volumes = [
-    { volumeId: 'first', parentId: '', lsn: '0/0', keptAt: 'then' },
-    { volumeId: 'second', parentId: 'first', lsn: '0/500', name: 'main' },
-    { volumeId: 'third', parentId: 'second', lsn: '0/600' },
-    { volumeId: 'of first', parentId: 'first', lsn: '0/700' },
-    { volumeId: 'init', parentId: 'second', lsn: '0/800', isInitVolume: true },
-    { volumeId: 'masked', parentId: 'init', lsn: '0/900', lineId: 'masked' },
-    { volumeId: 'rewound', parentId: 'masked', lsn: '0/A00', lineId: 'masked' },
-    { volumeId: 'again', parentId: 'rewound', lsn: '0/B00' },
-  ] as Branch[];
+  const volumes = registryOf(
+    record('first', '', 1, { lsn: '0/0', keptAt: day(2) }),
+    record('second', 'first', 2, { lsn: '0/500', name: 'main' }),
+    record('third', 'second', 3, { lsn: '0/600' }),
+    record('of first', 'first', 3, { lsn: '0/700' }),
+    record('init', 'second', 3, { lsn: '0/800', isInitVolume: true }),
+    record('masked', 'init', 3, { lsn: '0/900', lineId: 'masked' }),
+    record('rewound', 'masked', 4, { lsn: '0/A00', lineId: 'masked' }),
+    record('again', 'rewound', 5, { lsn: '0/B00' }),
+  );
 
   it('hold its earlier WAL, but for a branch only its own do, and none from before init SQL', () => {
     for (const [nextId, replacedId, nearestId, earlier] of [

@@ -13,6 +13,7 @@ import {
   type Standing,
   type Value,
 } from '../../../src/engine/register/index.js';
+import { TEXT_BYTES_MAX } from '../../../src/engine/register/value.js';
 import { successor } from '../../../src/engine/register/value.js';
 
 function configuration(generation: number, ...voters: string[]): Configuration {
@@ -236,7 +237,7 @@ describe('register: a change', () => {
   });
 
   it('refuses a document that is too long or that it cannot read', () => {
-    const long = new DocumentChange('long', () => documentOf(THREE, { text: 'x'.repeat(65_536) }));
+    const long = new DocumentChange('long', () => documentOf(THREE, { text: 'x'.repeat(TEXT_BYTES_MAX) }));
     assert.throws(() => long.proposal(null, now), { code: 'DOCUMENT_TOO_LONG' });
     assert.throws(() => named('mine').proposal({ ...value(1), text: '{}' }, now), {
       code: 'DOCUMENT_UNREADABLE',

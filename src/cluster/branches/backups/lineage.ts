@@ -3,7 +3,7 @@ import type { Ancestor } from '../../../archive/format/volume.js';
 import type { BackupSettings } from '../../../archive/settings.js';
 import { lsn, parseLsn } from '../../../engine/lsn.js';
 import { UNRECORDED_MAJOR } from '../../../engine/majors.js';
-import { BranchRegistry, type Branch } from '../registry/registry.js';
+import { readRegistry, type Branch } from '../registry/registry.js';
 import type { NodeClients } from '../../connections/node-clients.js';
 
 type Entry = Pick<Branch, 'volumeId' | 'parentId' | 'lsn' | 'postgresMajor'>;
@@ -26,9 +26,7 @@ export function ancestorsAmong(volumes: readonly Entry[], volumeId: string): Anc
 /** Sets the lineage of the volume that `nodes` serve in the copy of volume.json. */
 export function withLineage(settings: BackupSettings, nodes: NodeClients): BackupSettings {
   const { volumeId } = nodes.members().volume;
-  const ancestors = BranchRegistry.use(nodes.home, ({ volumes, main }) =>
-    ancestorsAmong([main, ...volumes], volumeId),
-  );
+  const ancestors = ancestorsAmong(readRegistry(nodes.home).volumes, volumeId);
   const { volume } = settings;
   return volume ? { ...settings, volume: { ...volume, lineage: { volumeId, ancestors } } } : settings;
 }

@@ -10,6 +10,7 @@ import { formatLsn, lsn, type Lsn } from '../../../engine/lsn.js';
 import { isoOfMicros, type Moment } from '../../../engine/moment.js';
 import { votersOf } from '../../../engine/quorum/index.js';
 import { assertRulesAreShared } from '../../computes/own-rules.js';
+import { masks, type Lasting, type Volume } from '../../records/branch-entries.js';
 import { Cluster } from '../../records/cluster.js';
 import { assertUnassigned } from '../../records/cluster-ports.js';
 import { clusterLayout } from '../../directory/layout.js';
@@ -31,8 +32,8 @@ import { firstVoters, moveVotes } from './first-voters.js';
 import { creationAsLsn, inHistory } from './former.js';
 import { awaitHolders } from './holders.js';
 import { ParentPrimary } from './parent-primary.js';
-import { changeBranches, syncBranches } from '../registry/hosts.js';
-import { BranchRegistry, type Branch, type Lasting } from '../registry/registry.js';
+import { changeBranches, changeVolume, syncBranches } from '../registry/hosts.js';
+import { directoryOf, readRegistry, type Branch } from '../registry/registry.js';
 
 /** Nodes wait until they have applied the WAL up to the moment. */
 const MAKE_MS = 60_000;
@@ -85,7 +86,7 @@ export async function createBranch(options: CreateBranchOptions): Promise<Create
       const { name, port, isAwaited } = options;
       await removeExpired(home, options.progress);
       await removeRemains(home, name);
-      BranchRegistry.use(home, (registry) => registry.assertFree(name));
+      readRegistry(home).assertFree(name);
       if (port !== undefined) assertUnassigned(home, port);
       if (port !== undefined && isAwaited) await assertPortFree(port, 'Choose another one with -p.');
       return makeBranch(home, options);
@@ -109,7 +110,7 @@ export async function makeFrom(
   parent: string,
   options: CreateBranchOptions,
 ): Promise<CreatedBranch> {
-  const { name, from, expiresAt, port, isAwaited, suspendAfterMs } = options;
+  const { name, from, expiresAt, port, isAwaited, suspendAfterMs, lasting = {} } = options;
   const volumeId = randomUUID();
   if (from.moment === null) await assertRulesAreShared(parent);
   return withNodes(parent, 'branch create', async (nodes) => {
@@ -130,23 +131,23 @@ export async function makeFrom(
     if (clockWarning !== null) options.progress(`warning: ${clockWarning}`);
     const found = Cluster.use(parent, ({ manifest }) => originOf(manifest, manifest.served));
     await assertNotRefused(clusterLayout(home).follow, found.volume.volumeId, lsn);
-    const branch: Branch = {
-      name,
+    const volume: Volume = {
       volumeId,
       postgresMajor: found.volume.postgresMajor,
       parentId: found.volume.volumeId,
       lsn: formatLsn(lsn),
       committedAt,
       createdAt: new Date().toISOString(),
-      expiresAt: expiresAt?.toISOString() ?? null,
-      isProtected: false,
       state: 'creating',
-      ...options.lasting,
+      ...(masks(lasting) && { hasMask: true }),
     };
-    if (isAwaited) await primary?.prepareLoan(branch);
-    await changeBranches(home, (registry) => registry.add(branch));
+    if (isAwaited) await primary?.prepareLoan(volume);
+    await changeBranches(home, (registry) =>
+      registry.add(volume, { name, expiresAt: expiresAt?.toISOString() ?? null, ...lasting }),
+    );
+    const branch = readRegistry(home).holderOf(volumeId)!;
     try {
-      const root = BranchRegistry.use(home, (registry) => registry.directory(branch));
+      const root = directoryOf(home, branch);
       const answered = statuses.flatMap(({ value }) => value ?? []);
       const first = firstVoters(found.configuration, answered, lsn);
       const { configuration } = first ?? found;
@@ -191,7 +192,7 @@ export async function makeFrom(
         await options.leaveUnfinished(root);
         return { branch, root, port: taken, clockWarning, sourceNotice };
       }
-      await changeBranches(home, (registry) => registry.change([{ volumeId, state: 'ready' }]));
+      await changeVolume(home, volumeId, { state: 'ready' });
       return { branch: { ...branch, state: 'ready' }, root, port: taken, clockWarning };
     } catch (err) {
       await discardBranch(home, branch, nodes).catch((left: unknown) =>

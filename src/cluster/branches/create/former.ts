@@ -9,7 +9,7 @@ import { microsOf, type Moment } from '../../../engine/moment.js';
 import { shellWord } from '../../../base/shell-word.js';
 import { homeOf, nameOfRoot, rootOfBranch } from '../registry/branch-directory.js';
 import { hasCommitBy } from '../registry/main-times.js';
-import { BranchRegistry, isOfLine, MAIN, type Branch } from '../registry/registry.js';
+import { MAIN, readRegistry, type Branch, type BranchRegistry } from '../registry/registry.js';
 
 /**
  * Runs `work` with the directory of the volume that was main at that time, if `root` is main. Otherwise it runs it
@@ -58,7 +58,7 @@ export async function inHistory<T>(
 export function creationAsLsn(root: string, moment: Moment): Moment {
   const name = nameOfRoot(root);
   if (moment.kind !== 'time' || name === MAIN) return moment;
-  const branch = BranchRegistry.use(homeOf(root), ({ volumes }) => volumes.find((one) => one.name === name));
+  const branch = readRegistry(homeOf(root)).find(name);
   const isCreation = branch?.parentId && moment.micros === microsOf(new Date(branch.createdAt));
   return isCreation ? { kind: 'lsn', lsn: parseLsn(branch.lsn) } : moment;
 }
@@ -67,8 +67,8 @@ const UNRECORDED =
   'warning: an earlier release has not recorded which volume was main at that moment, so this may be another; "aurora restore" lists the kept states';
 
 /** Main's history; undefined if `root` is the directory of another branch. */
-export function historyIfMain(root: string): MainPeriod[] | undefined {
-  return nameOfRoot(root) === MAIN ? BranchRegistry.use(homeOf(root), ({ history }) => history) : undefined;
+export function historyIfMain(root: string): readonly MainPeriod[] | undefined {
+  return nameOfRoot(root) === MAIN ? readRegistry(homeOf(root)).history : undefined;
 }
 
 /**
@@ -77,15 +77,15 @@ export function historyIfMain(root: string): MainPeriod[] | undefined {
  */
 function mainAt(root: string, moment: Moment): string | null | undefined {
   if (moment.kind !== 'time' || nameOfRoot(root) !== MAIN) return undefined;
-  return BranchRegistry.use(homeOf(root), ({ history, main, all }) => {
-    const period = periodAt(history, moment.micros);
-    if (period.volumeId === null) return null;
-    const holder = [main, ...all].find(({ volumeId }) => volumeId === period.volumeId);
-    if (holder?.state === 'ready') return holder.name;
-    const until = history[history.indexOf(period) + 1]!.since;
-    throw new DbError('MOMENT_TOO_OLD', `the state that was main until ${until} has been given up`, {
-      hint: 'Choose a later moment, or use backups: aurora restore URL -D DIRECTORY --target-time TIME',
-    });
+  const registry = readRegistry(homeOf(root));
+  const { history } = registry;
+  const period = periodAt(history, moment.micros);
+  if (period.volumeId === null) return null;
+  const holder = registry.holderOf(period.volumeId);
+  if (holder?.state === 'ready') return holder.name;
+  const until = history[history.indexOf(period) + 1]!.since;
+  throw new DbError('MOMENT_TOO_OLD', `the state that was main until ${until} has been given up`, {
+    hint: 'Choose a later moment, or use backups: aurora restore URL -D DIRECTORY --target-time TIME',
   });
 }
 
@@ -111,36 +111,30 @@ export function withFormerHint(err: unknown, root: string, moment: Moment): unkn
 }
 
 function formerNames(root: string, moment: Moment): string[] {
-  const name = nameOfRoot(root);
-  return BranchRegistry.use(homeOf(root), ({ volumes }) => formerStates(volumes, name, moment));
+  const registry = readRegistry(homeOf(root));
+  const branch = registry.find(nameOfRoot(root)) ?? registry.main;
+  return formerStates(registry, branch, moment).map(({ name }) => name);
 }
 
-/** Names the branches that may have been `name` at a moment, the likeliest first. */
-export function formerStates(volumes: readonly Branch[], name: string, moment: Moment): string[] {
-  const branch = volumes.find((one) => one.name === name);
-  if (!branch) return [];
-  const states = replaced(volumes, branch).filter(({ state }) => state.state === 'ready' && !state.isGivenUp);
+/** Lists the branches whose volumes `branch` may have had at a moment, the likeliest first. */
+export function formerStates(registry: BranchRegistry, branch: Branch, moment: Moment): Branch[] {
+  // A state of its line has lasted until the next one was made.
+  const line = registry.volumes
+    .filter((one) => registry.isOfLine(branch, one) && one.createdAt <= branch.createdAt)
+    .sort((a, b) => a.createdAt.localeCompare(b.createdAt));
+  const ends = new Map(line.map(({ volumeId }, i) => [volumeId, line[i + 1]?.createdAt]));
+  const states = registry.all.flatMap((state) => {
+    const until = branch.id === MAIN ? registry.mainUntil(state.volumeId) : ends.get(state.volumeId);
+    return until !== undefined && state.state === 'ready' ? { state, until } : [];
+  });
   if (moment.kind === 'time')
     // A state that was put aside before that time would answer, too: with its last data.
     return states
       .filter(({ until }) => moment.micros < microsOf(new Date(until)))
       .sort((a, b) => a.until.localeCompare(b.until))
-      .map(({ state }) => state.name);
+      .map(({ state }) => state);
   // After a fork the same LSN names different WAL in each branch.
-  let holder: Branch | undefined = branch;
-  while (holder && moment.lsn < parseLsn(holder.lsn)) {
-    const { parentId }: Branch = holder;
-    holder = volumes.find(({ volumeId }) => volumeId === parentId);
-  }
-  return states.flatMap(({ state }) => (state === holder ? state.name : []));
-}
-
-/** Lists the former states of a branch, each with the time at which it was put aside. */
-function replaced(volumes: readonly Branch[], branch: Branch): { state: Branch; until: string }[] {
-  if (branch.name === MAIN)
-    return volumes.flatMap((state) => (state.keptAt === undefined ? [] : { state, until: state.keptAt }));
-  const line = volumes
-    .filter((one) => isOfLine(branch, one) && one.createdAt <= branch.createdAt)
-    .sort((a, b) => a.createdAt.localeCompare(b.createdAt));
-  return line.slice(0, -1).map((state, i) => ({ state, until: line[i + 1]!.createdAt }));
+  let holder = registry.entry(branch.volumeId);
+  while (holder && moment.lsn < parseLsn(holder.lsn)) holder = registry.entry(holder.parentId);
+  return states.flatMap(({ state }) => (state.volumeId === holder?.volumeId ? state : []));
 }

@@ -10,7 +10,7 @@ import { spawnSpare } from '../../daemons/daemon-process.js';
 import { notInTime } from '../../daemons/start.js';
 import { startOrUndo } from '../../daemons/undo-start.js';
 import { assertNotCancelled, signalOf, type Operation } from '../../operation/operation.js';
-import { isMasked } from '../../records/branch-rules.js';
+import { isMasked, type Lasting } from '../../records/branch-entries.js';
 import { Cluster } from '../../records/cluster.js';
 import { clusterLayout } from '../../directory/layout.js';
 import { isBeingSetUp } from '../../directory/lock.js';
@@ -27,19 +27,17 @@ import { syncBranches } from '../registry/hosts.js';
 import { assertInitSql, digestOf } from '../init-sql/stored-script.js';
 import { assertIdentifier, openPassword, sealPassword } from '../passwords/own-password.js';
 import {
-  BranchRegistry,
-  isOfLine,
+  directoryOf,
   MAIN,
   needsSetUp,
-  parentOf,
-  withoutInitVolume,
+  readRegistry,
   type Branch,
-  type Lasting,
+  type BranchRegistry,
 } from '../registry/registry.js';
-import { shownBranch, type ShownBranch } from '../registry/shown.js';
+import { readShown, type ShownBranch } from '../registry/shown.js';
 import { ensureRunning } from '../start.js';
 import type { SetUpOptions } from './set-up.js';
-import { runsHere } from '../../records/runs-here.js';
+import { runsHere } from '../../computes/here.js';
 
 const POLL_MS = 100;
 /** How often a name may turn out to be taken, and then free again. */
@@ -99,7 +97,7 @@ export async function newBranch(request: NewBranchRequest): Promise<NewBranch> {
     start: request.start ?? true,
   };
   const followed = (await readLogicalSource(clusterLayout(home).follow))?.database;
-  const inherited = BranchRegistry.use(home, (registry) => registry.find(wanted.from.name)?.database);
+  const inherited = readRegistry(home).find(wanted.from.name)?.database;
   // An existing branch keeps the database that it was given.
   const fresh = { ...wanted, database: request.database ?? inherited ?? followed };
   const existing = { ...wanted, database: request.database ?? followed };
@@ -170,7 +168,15 @@ async function createWith(
     const hasInitVolume = wanted.initSql !== undefined || wanted.upgrade !== undefined;
     const notice = [...(await Promise.all(notices)).flat(), ...(hasInitVolume ? sourceNotice : [])];
     const access = accessAt(root, addressHere(root)!);
-    return { branch: shown(home, branch), root, port, clockWarning, isNew: true, notice, ...access };
+    return {
+      branch: readShown(home, branch.volumeId),
+      root,
+      port,
+      clockWarning,
+      isNew: true,
+      notice,
+      ...access,
+    };
   };
   const isRunning = isSetUp && runsHere(root);
   // The result is read while the server starts.
@@ -181,10 +187,6 @@ async function createWith(
   if (started.status === 'rejected') throw started.reason;
   if (described.status === 'rejected') throw described.reason;
   return described.value;
-}
-
-function shown(home: string, branch: Branch): ShownBranch {
-  return BranchRegistry.use(home, ({ volumes }) => shownBranch(volumes, branch));
 }
 
 async function startOrDelete(
@@ -209,12 +211,10 @@ async function finishedBranch(home: string, wanted: WantedBranch): Promise<Branc
   const { name } = wanted;
   await syncBranches(home);
   let branch: Branch | undefined;
-  const isSettled = await waitUntil(wanted, () =>
-    BranchRegistry.use(home, (registry) => {
-      branch = registry.find(name);
-      return branch?.state !== 'creating' || !isBeingSetUp(clusterLayout(registry.directory(branch)));
-    }),
-  );
+  const isSettled = await waitUntil(wanted, () => {
+    branch = readRegistry(home).find(name);
+    return branch?.state !== 'creating' || !isBeingSetUp(clusterLayout(directoryOf(home, branch)));
+  });
   if (isSettled) return branch?.state === 'ready' ? branch : null;
   throw new DbError('CLUSTER_BUSY', `another command is still creating branch "${name}"`, {
     hint: 'Run the command again, or with a longer --timeout.',
@@ -228,7 +228,7 @@ async function useExisting(
   lasting: Lasting,
 ): Promise<NewBranch> {
   assertAsWanted(home, branch, wanted, lasting);
-  let root = BranchRegistry.use(home, (registry) => registry.directory(branch));
+  let root = directoryOf(home, branch);
   await wanted.onDirectory?.(root);
   const elsewhere = await addressElsewhere(root);
   if (wanted.start && !elsewhere) {
@@ -238,13 +238,13 @@ async function useExisting(
   const here = addressHere(root)!;
   const access = accessAt(root, elsewhere ?? here, { database: wanted.database, role: wanted.role });
   const nothingNew = { isNew: false, clockWarning: null, notice: [] };
-  return { branch: shown(home, branch), root, port: here.port, ...access, ...nothingNew };
+  return { branch: readShown(home, branch.volumeId), root, port: here.port, ...access, ...nothingNew };
 }
 
 /** A caller that asks for a parent, a version, masking or a password must not get a branch without them. Throws BRANCH_DIFFERS. */
 function assertAsWanted(home: string, branch: Branch, wanted: WantedBranch, lasting: Lasting): void {
   const name = shellWord(branch.name);
-  const origin = BranchRegistry.use(home, (registry) => otherOrigin(registry, branch, wanted.from));
+  const origin = otherOrigin(readRegistry(home), branch, wanted.from);
   if (origin !== null)
     throw new DbError('BRANCH_DIFFERS', `branch "${branch.name}" exists, but was made from ${origin}`, {
       hint: `If that parent is right, name it with --parent. Otherwise replace the branch's data with: aurora branch restore ${name} ${shellWord(wanted.from.name)}`,
@@ -281,18 +281,17 @@ function assertAsWanted(home: string, branch: Branch, wanted: WantedBranch, last
 
 /** Describes what a branch was made from; null if that is `from`, at any moment. */
 function otherOrigin(registry: BranchRegistry, branch: Branch, from: BranchAt): string | null {
-  const { volumes, main, history } = registry;
-  const wanted = from.name === MAIN ? main : registry.get(from.name);
-  const parent = parentOf(volumes, branch, main.volumeId);
-  const { parentId } = withoutInitVolume(volumes, branch);
+  const wanted = from.name === MAIN ? registry.main : registry.get(from.name);
+  const parent = registry.withId(branch.parentBranchId);
+  const { parentId } = registry.originOf(branch);
   const isFormerState =
-    wanted === main
-      ? history.some(({ volumeId }) => volumeId === parentId)
-      : volumes.some((one) => one.volumeId === parentId && isOfLine(one, wanted));
-  // An earlier moment may be in a former state of the parent, and that may have been given up since.
-  if (parent !== from.name && !(isFormerState && (from.moment !== null || parent === null)))
-    return `${parent === null ? 'a branch that is gone' : `"${parent}"`}, not from "${from.name}"`;
-  return isMasked(volumes, wanted) && !isMasked(volumes, branch)
+    wanted.id === MAIN
+      ? wanted.history.some(({ volumeId }) => volumeId === parentId)
+      : registry.isOfLine(wanted, registry.entry(parentId));
+  // An earlier moment may be in a former state of the parent, and that may have been deleted since.
+  if (parent?.id !== wanted.id && !(isFormerState && (from.moment !== null || !parent)))
+    return `${parent ? `"${parent.name}"` : 'a branch that is gone'}, not from "${from.name}"`;
+  return isMasked(registry.stored, wanted.volumeId) && !isMasked(registry.stored, branch.volumeId)
     ? `"${from.name}" before that was masked`
     : null;
 }

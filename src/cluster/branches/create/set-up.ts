@@ -3,7 +3,7 @@
  * that is done, so nothing can name it. The lock of changes is free meanwhile, because a script may take long;
  * a lock of the branch's own shows that the command is alive, and delete.ts removes the branch if it is not.
  *
- * Init SQL and an upgrade run in a volume of its own, the init volume, which then loses its name. The branch is a child of
+ * Init SQL and an upgrade run in a volume of its own, the init volume, which no branch keeps. The branch gets a child of
  * that volume, so its history begins after them, for every way of reading history.
  */
 import { promises as fs } from 'node:fs';
@@ -11,12 +11,14 @@ import { DbError, errorMessage } from '../../../base/errors.js';
 import { parseLsn } from '../../../engine/lsn.js';
 import { majorOf } from '../../../engine/majors.js';
 import type { DefaultServer } from '../../../pgwire/client/options.js';
+import { removeCaches } from '../../computes/here.js';
 import { inSession } from '../../computes/own-session.js';
 import { startOrUndo } from '../../daemons/undo-start.js';
 import { defaultServer } from '../../default-server.js';
 import { Interrupt } from '../../operation/interrupt.js';
 import type { Operation } from '../../operation/operation.js';
-import { branchRules, hasMask } from '../../records/branch-rules.js';
+import type { OwnPassword } from '../../records/branch-entries.js';
+import { branchRules } from '../../records/branch-rules.js';
 import { Cluster } from '../../records/cluster.js';
 import { assertUnassigned } from '../../records/cluster-ports.js';
 import { clusterLayout } from '../../directory/layout.js';
@@ -26,7 +28,7 @@ import { firstOf, homeOf } from '../registry/branch-directory.js';
 import { createBranch, makeFrom, type CreateBranchOptions, type CreatedBranch } from './create.js';
 import { inheritUnlogged } from './inherit-unlogged.js';
 import { removeBranch } from '../delete/delete.js';
-import { changeBranches } from '../registry/hosts.js';
+import { changeBranches, changeVolume } from '../registry/hosts.js';
 import { refreshMaterializedViews } from '../init-sql/materialized-views.js';
 import { revokeReplication, warnIfPrivileged } from '../init-sql/rights.js';
 import { flushCommits, runInitSql } from '../init-sql/run.js';
@@ -34,7 +36,7 @@ import { removeSavedStatistics, renewStatistics, resetStatementTexts } from '../
 import { storeInitSql } from '../init-sql/stored-script.js';
 import { withSuffix } from '../registry/names.js';
 import { withPrivateServer } from '../private-server.js';
-import { BranchRegistry, type Branch, type OwnPassword } from '../registry/registry.js';
+import { readRegistry, type Branch, type BranchRegistry } from '../registry/registry.js';
 import { removeInheritedPasswords } from '../passwords/inherited.js';
 import { chooseMaskedRole, type MaskedRole } from '../passwords/masked-role.js';
 import { setOwnPassword } from '../passwords/set-password.js';
@@ -105,7 +107,7 @@ export async function createAndSetUp(options: SetUpOptions): Promise<CreatedBran
 async function withPassword(
   home: string,
   made: CreatedBranch,
-  { name, timeoutMs, isAwaited, settings = {}, formerPasswords = [], isOwnHistory }: SetUpOptions,
+  { timeoutMs, isAwaited, settings = {}, formerPasswords = [], isOwnHistory }: SetUpOptions,
   interrupt: Interrupt,
 ): Promise<CreatedBranch> {
   const { root, branch } = made;
@@ -126,9 +128,7 @@ async function withPassword(
   await whileChanging(clusterLayout(home), async () => {
     interrupt.check();
     assertUndisturbed(home, made);
-    await changeBranches(home, (registry) =>
-      registry.change([{ volumeId: branch.volumeId, name, state: 'ready', ...chosen }]),
-    );
+    await changeBranches(home, (registry) => finish(registry, branch, chosen));
   });
   return { ...made, branch: { ...branch, state: 'ready', ...chosen } };
 }
@@ -150,7 +150,7 @@ async function withInitVolume(
     if (initSql !== undefined) {
       await inSession(server, null, (wire) => revokeReplication(wire, progress));
       await runInitSql(server, database, initSql);
-      if (hasMask(init.branch)) await refreshMaterializedViews(server, progress);
+      if (init.branch.hasMask) await refreshMaterializedViews(server, progress);
       await renewStatistics(server, progress);
       await removeSavedStatistics(init.root);
     }
@@ -180,10 +180,27 @@ async function withInitVolume(
         hint: 'Check them with "aurora storage status", and run the command again.',
       });
     await inheritUnlogged(made, timeoutMs);
-    const branch: Branch = { ...made.branch, name, state: 'ready', ...chosen };
-    await changeBranches(home, (registry) => registry.finishAfterInit(init.branch.volumeId, branch));
+    const { volumeId } = made.branch;
+    await changeBranches(home, (registry) => {
+      const { history, parentBranchId } = registry.holderOf(init.branch.volumeId)!;
+      registry.release(init.branch.volumeId);
+      registry.changeVolume(volumeId, { origin: 'set-up' });
+      const creation = { ...made.branch.history[0]!, since: history[0]!.since };
+      registry.changeBranch(volumeId, { name, parentBranchId, history: [creation] });
+      finish(registry, made.branch, chosen);
+    });
+    const branch = readRegistry(home).holderOf(volumeId)!;
     return { ...made, branch, clockWarning: init.clockWarning, sourceNotice: init.sourceNotice };
   });
+}
+
+function finish(
+  registry: BranchRegistry,
+  { volumeId }: Branch,
+  { password, ordinaryOwner }: MaskedRole,
+): void {
+  registry.changeVolume(volumeId, { state: 'ready', ordinaryOwner });
+  if (password) registry.changeBranch(volumeId, { password });
 }
 
 /** Throws USAGE_PG_VERSION for an earlier version, and as the upgrade. */
@@ -203,14 +220,11 @@ async function upgradeIn(
     );
   await upgrade.run(init, signal);
   await emptyComputes(init.root);
-  await changeBranches(home, (registry) =>
-    registry.change([{ volumeId: init.branch.volumeId, postgresMajor }]),
-  );
+  await changeVolume(home, init.branch.volumeId, { postgresMajor });
 }
 
 async function emptyComputes(root: string): Promise<void> {
-  for (const { dir } of Cluster.use(root, ({ manifest }) => manifest.computes))
-    await fs.rm(dir, { recursive: true, force: true }).then(() => fs.mkdir(dir, { mode: 0o711 }));
+  for (const dir of await removeCaches(root)) await fs.mkdir(dir, { mode: 0o711 });
 }
 
 /**
@@ -226,7 +240,7 @@ function assertUndisturbed(home: string, { branch, root }: CreatedBranch): void 
           .sort(),
       ),
     );
-  const isThere = BranchRegistry.use(home, ({ all }) => all.some((one) => one.volumeId === branch.volumeId));
+  const isThere = readRegistry(home).holderOf(branch.volumeId) !== undefined;
   if (isThere && members(root) === members(home)) return;
   throw disturbed(branch.name, isThere ? 'the storage nodes were changed' : 'the branch was deleted');
 }
@@ -240,7 +254,7 @@ function disturbed(name: string, what: string): DbError {
 /** Removes an unfinished volume, after the child that it may have got. False: it was gone already. */
 function discard(home: string, volumeId: string): Promise<boolean> {
   return whileChanging(clusterLayout(home), async () => {
-    const unfinished = BranchRegistry.use(home, ({ all }) => all.filter(({ state }) => state === 'creating'));
+    const unfinished = readRegistry(home).all.filter(({ state }) => state === 'creating');
     for (const key of ['parentId', 'volumeId'] as const)
       for (const branch of unfinished) if (branch[key] === volumeId) await removeBranch(home, branch);
     return unfinished.some((branch) => branch.volumeId === volumeId);

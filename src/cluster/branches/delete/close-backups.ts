@@ -12,10 +12,10 @@ import { whileElected } from '../../computes/own-writer.js';
 import { clusterLayout } from '../../directory/layout.js';
 import { readNodeSettings, untilAnswered, writeNodeSettings } from '../backups/node-settings.js';
 import { ASK_TIMEOUT_MS, withNodes, type NodeClients } from '../../connections/node-clients.js';
-import { BranchRegistry } from '../registry/registry.js';
+import { directoryOf, readRegistry } from '../registry/registry.js';
 
 const POLL_MS = 100;
-const GIVEN_UP_MS = 15_000;
+const EMPTIED_MS = 15_000;
 
 export interface CloseOptions {
   readonly timeoutMs: number;
@@ -52,17 +52,17 @@ export function closeBackups(root: string, { timeoutMs, warn, isForced }: CloseO
 }
 
 /**
- * Closes the backups of states that release 0.5 has given up. Those have no name that a command could be given, and
+ * Closes the backups of former mains that release 0.5 has emptied. Those have no name that a command could be given, and
  * would get base backups without databases for ever. Throws QUORUM_LOST.
  */
-export async function closeGivenUp(home: string): Promise<void> {
-  const roots = BranchRegistry.use(home, (registry) =>
-    registry.volumes
-      .filter((one) => one.isGivenUp && !one.isInitVolume)
-      .map((one) => registry.directory(one)),
-  );
-  for (const root of roots)
-    await closeBackups(root, { timeoutMs: GIVEN_UP_MS, warn: () => undefined, isForced: true });
+export async function closeEmptied(home: string): Promise<void> {
+  const registry = readRegistry(home);
+  for (const entry of registry.stored.filter((one) => !one.branch && !registry.isInit(one)))
+    await closeBackups(directoryOf(home, entry), {
+      timeoutMs: EMPTIED_MS,
+      warn: () => undefined,
+      isForced: true,
+    });
 }
 
 interface Archived {

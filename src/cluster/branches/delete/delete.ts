@@ -1,8 +1,8 @@
 /**
- * Removing a branch: deleting it, giving it up when others share its pages, and the name, expiry and
+ * Removing a branch: deleting its volume, or emptying that when others share its pages, and the name, expiry and
  * protection that decide about it.
  */
-import { existsSync, promises as fs } from 'node:fs';
+import { existsSync } from 'node:fs';
 import { writeOn } from '../../../compute/primary/write-on.js';
 import { DbError, errorMessage, isDbError, reworded } from '../../../base/errors.js';
 import { databaseDrop } from '../../../engine/pages/effects/clusterwide.js';
@@ -10,6 +10,7 @@ import type { DataDirManifest } from '../../../engine/pages/types.js';
 import { Rmgr } from '../../../engine/wal/types.js';
 import { NO_HISTORY } from '../../../net/node-status.js';
 import { closeBackups } from './close-backups.js';
+import type { BranchRecord, Entry, Volume } from '../../records/branch-entries.js';
 import { Cluster } from '../../records/cluster.js';
 import { clusterLayout } from '../../directory/layout.js';
 import { isBeingSetUp, whileChanging, whileNaming } from '../../directory/lock.js';
@@ -20,10 +21,11 @@ import { withComputes } from '../../status/all-computes.js';
 import { withNodes, type NodeClients } from '../../connections/node-clients.js';
 import { homeOf, nameOfRoot, removeDirectory, stopComputes } from '../registry/branch-directory.js';
 import { expiring, recordNextExpiry, unfinishedVolumes } from '../registry/expiry.js';
-import { changeBranches, syncBranches } from '../registry/hosts.js';
-import { BranchRegistry, MAIN, type Branch } from '../registry/registry.js';
+import { changeBranches, changeVolume, syncBranches } from '../registry/hosts.js';
+import { directoryOf, MAIN, readRegistry, type Branch, type BranchRegistry } from '../registry/registry.js';
 import { shownBranch, type ShownBranch } from '../registry/shown.js';
 import { stopForGood } from './stop-for-good.js';
+import { removeCaches } from '../../computes/here.js';
 import { whileWritten } from '../../computes/own-writer.js';
 
 const DROP_MS = 30_000;
@@ -51,16 +53,15 @@ export async function deleteBranch(options: DeleteBranchOptions): Promise<ShownB
   return Cluster.use(home, ({ layout }) =>
     whileChanging(layout, async () => {
       await removeUnfinishedChild(home, name);
-      const { branch, isShared } = BranchRegistry.use(home, (registry) => {
-        if (name === MAIN) throw new DbError('BRANCH_PROTECTED', 'cannot delete the main branch');
-        const found = registry.get(name);
-        const kept =
-          (evenIfShared || found.keptAt !== undefined) && registry.sharing(found.volumeId).length > 0;
-        return { branch: kept ? assertUnprotected(found) : assertGivenUp(registry, found), isShared: kept };
-      });
-      await assertUnused(BranchRegistry.use(home, (registry) => registry.directory(branch)));
-      if (branch.keptAt !== undefined) await closeFormerMain(home, branch, isShared, progress);
-      const shown = BranchRegistry.use(home, ({ volumes }) => shownBranch(volumes, branch));
+      if (name === MAIN) throw new DbError('BRANCH_PROTECTED', 'cannot delete the main branch');
+      const registry = readRegistry(home);
+      const branch = assertUnprotected(registry.get(name));
+      const wasMain = registry.mainUntil(branch.volumeId) !== undefined;
+      const isShared = (evenIfShared || wasMain) && registry.sharing(branch.volumeId).length > 0;
+      if (!isShared) assertDeletable(registry, branch);
+      await assertUnused(directoryOf(home, branch));
+      if (wasMain) await closeFormerMain(home, branch, isShared, progress);
+      const shown = shownBranch(registry, branch);
       await (isShared ? emptyBranch(home, branch) : removeBranch(home, branch));
       await removeExpired(home, progress);
       keepSpareSpace(layout);
@@ -79,18 +80,15 @@ async function closeFormerMain(
   isShared: boolean,
   warn: (line: string) => void,
 ): Promise<void> {
-  const { root, settingsSource } = BranchRegistry.use(home, (registry) => ({
-    root: registry.directory(branch),
-    settingsSource: registry.settingsSource,
-  }));
-  if (settingsSource === branch.volumeId)
+  const root = directoryOf(home, branch);
+  if (readRegistry(home).main.settingsFrom === branch.volumeId)
     throw new DbError('CLUSTER_BUSY', `main has not got its settings from "${branch.name}" yet`, {
       hint: 'Finish that change of main with: aurora start',
     });
   // The nodes may have dropped the volume already.
   if (branch.state === 'deleting' && !isShared) return;
   await stopComputes(root);
-  await closeBackups(root, { timeoutMs: GIVE_UP_MS, warn }).catch((err: unknown) => {
+  await closeBackups(root, { timeoutMs: EMPTY_MS, warn }).catch((err: unknown) => {
     if (!isDbError(err, 'BACKUP_FAILED')) throw err;
     const hint = `Run the command again later, or do without the rest: aurora backup configure --off --branch ${shellWord(branch.name)}`;
     throw reworded(err, err.message, { reaction: 'usage', hint });
@@ -120,36 +118,35 @@ export async function removeExpired(home: string, warn: (line: string) => void):
   const deleted: string[] = [];
   for (;;) {
     // The deletion of one may free its parent.
-    const branch = expired(home).find(({ volumeId }) => !tried.has(volumeId));
-    if (!branch) return deleted;
-    tried.add(branch.volumeId);
-    await removeBranch(home, branch).then(
-      () => deleted.push(branch.name),
-      (err: unknown) => warn(`warning: expired branch "${branch.name}" is not deleted: ${errorMessage(err)}`),
+    const entry = expired(home).find(({ volumeId }) => !tried.has(volumeId));
+    if (!entry) return deleted;
+    const { volumeId, branch } = entry;
+    tried.add(volumeId);
+    const what = branch ? `expired branch "${branch.name}"` : `volume ${volumeId}, which no branch needs,`;
+    await removeBranch(home, entry).then(
+      () => branch && deleted.push(branch.name),
+      (err: unknown) => warn(`warning: ${what} is not deleted: ${errorMessage(err)}`),
     );
   }
 }
 
-/** Also lists what a command has left that was killed during a set-up, or before deleting an init volume. */
-function expired(home: string): Branch[] {
-  const now = new Date().toISOString();
-  return BranchRegistry.use(home, (registry) =>
-    [
-      ...unfinishedVolumes(registry),
-      ...expiring(registry).filter(({ expiresAt }) => expiresAt <= now),
-    ].filter((branch) => !isBeingSetUp(clusterLayout(registry.directory(branch)))),
+/** Also lists what a command has left that was killed during a set-up or a deletion. */
+function expired(home: string): Entry[] {
+  const [registry, now] = [readRegistry(home), new Date().toISOString()];
+  const due = expiring(registry).filter(({ expiresAt }) => expiresAt <= now);
+  return [...unfinishedVolumes(registry), ...due.map(({ volumeId }) => registry.entry(volumeId)!)].filter(
+    (entry) => !isBeingSetUp(clusterLayout(directoryOf(home, entry))),
   );
 }
 
 /** Frees a name that a killed creation or deletion still holds. The caller holds the lock of changes. */
 export async function removeRemains(home: string, name: string): Promise<void> {
   await removeUnfinishedChild(home, name);
-  const remains = BranchRegistry.use(home, (registry) => {
-    const branch = registry.find(name);
-    if (!branch || branch.state === 'ready' || registry.sharing(branch.volumeId).length > 0) return null;
-    return isBeingSetUp(clusterLayout(registry.directory(branch))) ? null : branch;
-  });
-  if (remains && remains.keptAt === undefined) await removeBranch(home, remains);
+  const registry = readRegistry(home);
+  const branch = registry.find(name);
+  if (!branch || branch.state === 'ready' || registry.sharing(branch.volumeId).length > 0) return;
+  if (!isBeingSetUp(clusterLayout(directoryOf(home, branch))) && !registry.mainUntil(branch.volumeId))
+    await removeBranch(home, branch);
 }
 
 /** Deletes the branch that an unfinished replacement has made, if any. The caller holds the lock of changes. */
@@ -159,13 +156,9 @@ export async function removeTemporary(
   warn: (line: string) => void,
 ): Promise<void> {
   await removeUnfinishedChild(home, name);
-  const { branch, isInUse } = BranchRegistry.use(home, (registry) => {
-    const branch = registry.find(name);
-    return {
-      branch,
-      isInUse: branch && (branch.isProtected || registry.sharing(branch.volumeId).length > 0),
-    };
-  });
+  const registry = readRegistry(home);
+  const branch = registry.find(name);
+  const isInUse = branch && (branch.isProtected || registry.sharing(branch.volumeId).length > 0);
   if (isInUse) warn(`warning: branch "${name}" is left over: it has been protected, or has children`);
   else if (branch) await removeBranch(home, branch);
 }
@@ -175,7 +168,7 @@ export async function removeTemporary(
  * such a child was left by a command that was killed.
  */
 async function removeUnfinishedChild(home: string, name: string): Promise<void> {
-  const unfinished = BranchRegistry.use(home, ({ all }) => all.filter(({ state }) => state === 'creating'));
+  const unfinished = readRegistry(home).all.filter(({ state }) => state === 'creating');
   const parent = unfinished.find((branch) => branch.name === name);
   for (const child of unfinished) if (child.parentId === parent?.volumeId) await removeBranch(home, child);
 }
@@ -205,7 +198,7 @@ export async function assertUnused(root: string): Promise<void> {
  * Checks that it is not protected, and that no branch shares its pages but the one named `except`. Throws BRANCH_PROTECTED,
  * BRANCH_HAS_CHILDREN.
  */
-export function assertGivenUp(registry: BranchRegistry, branch: Branch, except?: string): Branch {
+export function assertDeletable(registry: BranchRegistry, branch: Branch, except?: string): void {
   const { name, volumeId } = assertUnprotected(branch);
   const others = registry.sharing(volumeId).filter((other) => other !== except);
   if (others.length > 0)
@@ -216,7 +209,6 @@ export function assertGivenUp(registry: BranchRegistry, branch: Branch, except?:
         hint: 'Delete these first. A reset or restore can instead keep the previous state for them, with --preserve-under-name NAME.',
       },
     );
-  return branch;
 }
 
 function assertUnprotected(branch: Branch): Branch {
@@ -227,35 +219,23 @@ function assertUnprotected(branch: Branch): Branch {
   });
 }
 
-/**
- * Removes a branch; the caller holds the lock of changes. The next removal resumes one that was interrupted.
- */
-export async function removeBranch(home: string, branch: Branch): Promise<void> {
-  // Other hosts do not know an unfinished branch, and would learn of it by this change.
-  if (branch.state !== 'creating')
-    await changeBranches(home, (registry) =>
-      registry.change([{ volumeId: branch.volumeId, state: 'deleting' }]),
-    );
-  await withNodes(home, 'branch delete', (nodes) => discardBranch(home, branch, nodes));
-  const parent = BranchRegistry.use(home, (registry) => abandoned(registry, branch.parentId));
-  if (parent) await removeBranch(home, parent);
+/** Removes a volume with its branch; the caller holds the lock of changes. The next removal resumes one that was interrupted. */
+export async function removeBranch(home: string, volume: Volume): Promise<void> {
+  // Other hosts do not know an unfinished volume, and would learn of it by this change.
+  if (volume.state !== 'creating') await changeVolume(home, volume.volumeId, { state: 'deleting' });
+  await withNodes(home, 'branch delete', (nodes) => discardBranch(home, volume, nodes));
+  const registry = readRegistry(home);
+  const parent = registry.entry(volume.parentId);
+  if (parent && registry.isNeedless(parent)) await removeBranch(home, parent);
 }
 
-/** Finds a given-up branch whose pages no branch shares any more. The first volume is never removed. */
-function abandoned(registry: BranchRegistry, volumeId: string): Branch | undefined {
-  const branch = registry.volumes.find((one) => one.volumeId === volumeId);
-  return branch?.isGivenUp && branch.parentId !== '' && registry.sharing(volumeId).length === 0
-    ? branch
-    : undefined;
-}
-
-/** `nodes`: of the cluster, or of the branch's parent. */
-export async function discardBranch(home: string, branch: Branch, nodes: NodeClients): Promise<void> {
-  const root = BranchRegistry.use(home, (registry) => registry.directory(branch));
+/** `nodes`: of the cluster, or of the volume's parent. */
+export async function discardBranch(home: string, { volumeId }: Volume, nodes: NodeClients): Promise<void> {
+  const root = directoryOf(home, { volumeId });
   await stopForGood(root);
   const { writeQuorum, membership } = nodes.members().volume;
   const [answers] = await Promise.all([
-    nodes.askAllSettled((client) => client.dropBranch(branch.volumeId, DROP_MS)),
+    nodes.askAllSettled((client) => client.dropBranch(volumeId, DROP_MS)),
     removeDirectory(root),
   ]);
   const failed = answers.filter(({ problem }) => problem !== null);
@@ -263,7 +243,7 @@ export async function discardBranch(home: string, branch: Branch, nodes: NodeCli
   // The other nodes learn of it from these.
   if (answers.filter(({ id, problem }) => problem === null && votes(id)).length < writeQuorum)
     throw failed[0]!.cause;
-  await changeBranches(home, (registry) => registry.remove(branch));
+  await changeBranches(home, (registry) => registry.remove(volumeId));
 }
 
 /**
@@ -283,7 +263,7 @@ export function protectBranch(root: string, name: string, isProtected: boolean):
   return change(root, name, { isProtected });
 }
 
-async function change(root: string, name: string, wanted: Partial<Branch>): Promise<void> {
+async function change(root: string, name: string, wanted: Partial<BranchRecord>): Promise<void> {
   if (name === MAIN)
     throw new DbError(
       'BRANCH_PROTECTED',
@@ -291,45 +271,43 @@ async function change(root: string, name: string, wanted: Partial<Branch>): Prom
     );
   const home = homeOf(root);
   await syncBranches(home);
-  await Cluster.use(home, ({ layout }) =>
-    whileChanging(layout, () =>
-      changeBranches(home, (registry) =>
-        registry.change([
-          { volumeId: registry.getReady(name).volumeId, ...wanted, updatedAt: new Date().toISOString() },
-        ]),
-      ),
+  await whileChanging(clusterLayout(home), () =>
+    changeBranches(home, (registry) =>
+      registry.changeBranch(registry.getReady(name).volumeId, {
+        ...wanted,
+        updatedAt: new Date().toISOString(),
+      }),
     ),
   );
 }
 
-const GIVE_UP_MS = 60_000;
+const EMPTY_MS = 60_000;
 
 /**
- * Gives up a branch that others share pages with. The storage nodes keep its volume, and the pages that
+ * Deletes a branch that others share pages with. The storage nodes keep its volume, and the pages that
  * those read. All else is dropped as a server drops a database: through its WAL. The caller holds the lock of
  * changes; the next call resumes one that was interrupted. Throws CLUSTER_*, QUORUM_LOST.
  */
 async function emptyBranch(home: string, branch: Branch): Promise<void> {
   const { volumeId } = branch;
-  await changeBranches(home, (registry) => registry.change([{ volumeId, state: 'deleting' }]));
-  const root = BranchRegistry.use(home, (registry) => registry.directory(branch));
+  await changeVolume(home, volumeId, { state: 'deleting' });
+  const root = directoryOf(home, branch);
   await stopComputes(root);
   // The drop is a commit. By this window, nodes on a full disk know that it may use their reserve.
   await configureHistory(root, NO_HISTORY);
-  const computes = Cluster.use(root, ({ manifest }) => manifest.computes);
-  for (const { dir } of computes) await fs.rm(dir, { recursive: true, force: true });
+  await removeCaches(root);
   await dropDatabases(root);
-  await changeBranches(home, (registry) => registry.giveUp(volumeId));
+  await changeBranches(home, (registry) => registry.release(volumeId));
 }
 
 /** Drops all databases. That is committed on return, and reaches every storage node sooner or later. */
 async function dropDatabases(root: string): Promise<void> {
-  await withNodes(root, 'give up', async (nodes) => {
-    await whileWritten(root, GIVE_UP_MS, async (epoch) => {
+  await withNodes(root, 'branch delete', async (nodes) => {
+    await whileWritten(root, EMPTY_MS, async (epoch) => {
       const { lsn } = epoch!.point;
       const manifest = await nodes.askOne(
         async (client) => {
-          await client.waitApplied({ lsn, timeoutMs: GIVE_UP_MS });
+          await client.waitApplied({ lsn, timeoutMs: EMPTY_MS });
           return client.manifest({ lsn });
         },
         (err) => !isDbError(err) || err.reaction !== 'usage',
@@ -342,7 +320,7 @@ async function dropDatabases(root: string): Promise<void> {
           ...databaseDrop(dbOid, [...spcOids]),
         })),
       );
-      await epoch!.writer.committed(point.lsn, GIVE_UP_MS);
+      await epoch!.writer.committed(point.lsn, EMPTY_MS);
     });
   });
 }

@@ -5,9 +5,9 @@ import { isDbError } from '../../../base/errors.js';
 import { accessAt, addressElsewhere, addressHere, type Access, type AccessOptions } from '../access.js';
 import { homeOf, rootOfBranch } from '../registry/branch-directory.js';
 import { syncBranches } from '../registry/hosts.js';
-import { BranchRegistry, parentOf } from '../registry/registry.js';
+import { MAIN, readRegistry } from '../registry/registry.js';
 import { shownBranch, type ShownBranch } from '../registry/shown.js';
-import { runsHere } from '../../records/runs-here.js';
+import { runsHere } from '../../computes/here.js';
 
 export interface BranchEntry extends ShownBranch {
   /** The branch that a reset copies; null for main, and if that is gone. */
@@ -30,14 +30,13 @@ export interface BranchServer {
 export async function branchEntries(root: string): Promise<BranchEntry[]> {
   const home = homeOf(root);
   await syncBranches(home);
-  return BranchRegistry.use(home, ({ main, all, volumes }) => {
-    const entries = [main, ...all];
-    const shown = new Map(entries.map((entry) => [entry.name, shownBranch(volumes, entry)]));
-    return entries.map((entry) => {
-      const parent = entry === main ? null : parentOf(volumes, entry, main.volumeId);
-      return { ...shown.get(entry.name)!, parent: parent === null ? null : (shown.get(parent) ?? null) };
-    });
-  });
+  const registry = readRegistry(home);
+  const branches = [registry.main, ...registry.all];
+  const shown = new Map(branches.map((branch) => [branch.id, shownBranch(registry, branch)]));
+  return branches.map(({ id, parentBranchId = '' }) => ({
+    ...shown.get(id)!,
+    parent: id === MAIN ? null : (shown.get(parentBranchId) ?? null),
+  }));
 }
 
 /** Null if the branch is unfinished or gone, or this host knows no server of it. */

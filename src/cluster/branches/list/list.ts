@@ -9,7 +9,7 @@ import { accessAt, addressElsewhere, addressHere, type AccessOptions } from '../
 import { deleteExpired } from '../delete/delete.js';
 import { syncBranches } from '../registry/hosts.js';
 import { homeOf } from '../registry/branch-directory.js';
-import { BranchRegistry, MAIN } from '../registry/registry.js';
+import { directoryOf, MAIN, readRegistry, type Branch, type BranchRegistry } from '../registry/registry.js';
 import { shownBranch, type ShownBranch } from '../registry/shown.js';
 import type { Connection } from '../url.js';
 
@@ -41,26 +41,15 @@ export async function listBranches(root: string, warn: (line: string) => void): 
   const home = homeOf(root);
   await syncBranches(home);
   await deleteExpired(home, warn);
-  const all = BranchRegistry.use(home, (registry) => {
-    const { volumes } = registry;
-    return registry.all.map((entry) => ({
-      branch: shownBranch(volumes, entry),
-      directory: registry.directory(entry),
-    }));
-  });
+  const registry = readRegistry(home);
+  const { all } = registry;
   if (all.length === 0) return [];
   const sizes = await sizesOf(home);
-  const mainId = Cluster.use(home, ({ manifest }) => manifest.volume.volumeId);
-  const names = new Map([
-    [mainId, MAIN],
-    ...all.map(({ branch }) => [branch.volumeId, branch.name] as const),
-  ]);
-  const listed = all.map(async ({ branch, directory }) => ({
-    ...branch,
-    parent: names.get(branch.parentId) ?? null,
-    directory,
+  const listed = all.map(async (branch) => ({
+    ...withParent(registry, branch),
+    directory: directoryOf(home, branch),
     bytes: sizes.get(branch.volumeId) ?? null,
-    ...(branch.state === 'ready' ? await primaryOf(directory) : NO_PRIMARY),
+    ...(branch.state === 'ready' ? await primaryOf(directoryOf(home, branch)) : NO_PRIMARY),
   }));
   return Promise.all(listed);
 }
@@ -85,19 +74,21 @@ async function findListed(root: string, name: string, warn: (line: string) => vo
   if (name === MAIN) return showMain(homeOf(root));
   const found = (await listBranches(root, warn)).find((branch) => branch.name === name);
   if (found) return found;
-  throw BranchRegistry.use(homeOf(root), (registry) => registry.unknown(name));
+  throw readRegistry(homeOf(root)).unknown(name);
 }
 
 async function showMain(home: string): Promise<ListedBranch> {
   await syncBranches(home);
-  const { main, parent } = BranchRegistry.use(home, (registry) => {
-    const main = shownBranch(registry.volumes, registry.main);
-    return { main, parent: registry.all.find(({ volumeId }) => volumeId === main.parentId)?.name ?? null };
-  });
+  const registry = readRegistry(home);
   const statuses = await withNodes(home, 'branch get', (nodes) => nodes.liveStatuses());
   const sizes = statuses.flatMap(({ vacuum: { disk } }) => (disk ? disk.logBytes + disk.pagesBytes : []));
   const bytes = sizes.length === 0 ? null : Math.max(...sizes);
-  return { ...main, parent, directory: home, bytes, ...(await primaryOf(home)) };
+  return { ...withParent(registry, registry.main), directory: home, bytes, ...(await primaryOf(home)) };
+}
+
+function withParent(registry: BranchRegistry, branch: Branch): ShownBranch & Pick<ListedBranch, 'parent'> {
+  const shown = shownBranch(registry, branch);
+  return { ...shown, parent: registry.holderOf(shown.parentId)?.name ?? null };
 }
 
 const NO_PRIMARY = { pid: null, port: null, asleepSince: null };

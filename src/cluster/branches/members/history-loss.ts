@@ -8,7 +8,7 @@ import { historyStart } from '../../../engine/placement/history-start.js';
 import type { NodeStatus } from '../../../net/node-status.js';
 import { commitTimeAt } from '../../status/history.js';
 import { withNodes } from '../../connections/node-clients.js';
-import { BranchRegistry, MAIN } from '../registry/registry.js';
+import { directoryOf, MAIN, readRegistry } from '../registry/registry.js';
 import { fallBackTo } from '../../../base/errors.js';
 
 /** A branch, and the statuses of the nodes that have its pages. */
@@ -57,11 +57,9 @@ export class HistoryLoss {
 
   private async survey(): Promise<Surveyed[]> {
     const { home } = this;
-    const branches = BranchRegistry.use(home, (registry) =>
-      registry.all
-        .filter(({ state }) => state === 'ready')
-        .map((branch) => ({ name: branch.name, root: registry.directory(branch) })),
-    );
+    const branches = readRegistry(home)
+      .all.filter(({ state }) => state === 'ready')
+      .map((branch) => ({ name: branch.name, root: directoryOf(home, branch) }));
     const surveyed: Surveyed[] = [];
     for (const { name, root } of [{ name: MAIN, root: home }, ...branches]) {
       const live = await unlessDeleted(withNodes(root, 'storage', (nodes) => nodes.liveStatuses()));

@@ -14,7 +14,7 @@ import { withComputesIn } from '../../status/all-computes.js';
 import { syncMembers } from '../../status/sync-members.js';
 import { HistoryLoss } from './history-loss.js';
 import { syncBranches } from '../registry/hosts.js';
-import { BranchRegistry, MAIN } from '../registry/registry.js';
+import { directoryOf, MAIN, readRegistry } from '../registry/registry.js';
 import { whileElected } from '../../computes/own-writer.js';
 
 /** Runs a change of the cluster's members, and then changes those of its branches. */
@@ -42,22 +42,23 @@ async function syncBranchVoters(options: ChangeOptions, without?: string): Promi
     configuration: stored.configuration,
     firstId: stored.volumeId,
   }));
-  const branches = BranchRegistry.use(home, (registry) =>
-    registry.volumes
-      .filter(({ state, volumeId }) => state === 'ready' && volumeId !== firstId)
-      .map((branch) => ({ ...branch, root: registry.directory(branch) })),
+  const entries = readRegistry(home).stored.filter(
+    ({ state, volumeId }) => state === 'ready' && volumeId !== firstId,
   );
   if (without !== undefined && !options.force) await assertAllKnown(home, without);
   if (without !== undefined && progress) await new HistoryLoss(home, progress).warn(without);
   const wanted = configuration.members.filter(({ id, voter }) => voter && id !== without);
-  for (const { name, root, isGivenUp } of branches) {
+  for (const entry of entries) {
+    const [name, root] = [entry.branch?.name, directoryOf(home, entry)];
     if (isAlike(differenceIn(root, wanted))) continue;
     // A command on another host may have changed its members.
     await Cluster.use(root, (branch) => withNodes(root, 'storage', (nodes) => syncMembers(branch, nodes)));
     const { joining, leaving } = differenceIn(root, wanted);
     if (isAlike({ joining, leaving })) continue;
     progress?.(
-      isGivenUp ? 'a former state, whose pages a branch still shares, follows' : `branch "${name}" follows`,
+      name === undefined
+        ? 'a former state, whose pages a branch still shares, follows'
+        : `branch "${name}" follows`,
     );
     const change = { ...options, root, progress: undefined };
     // The computes in the cluster's own directory write in the main branch.
@@ -96,9 +97,7 @@ async function withWriter<T>(request: OperationRequest, work: () => Promise<T>):
  * copy with the node. Throws MEMBER_BRANCHES.
  */
 export async function assertAllKnown(home: string, node: string): Promise<void> {
-  const ours = new Set(
-    BranchRegistry.use(home, (registry) => registry.volumes.map(({ volumeId }) => volumeId)),
-  );
+  const ours = new Set(readRegistry(home).volumes.map(({ volumeId }) => volumeId));
   await withNodes(home, 'storage', async (nodes) => {
     const answers = await nodes.askAllSettled((client) => client.branches(ASK_TIMEOUT_MS));
     const others = new Set(

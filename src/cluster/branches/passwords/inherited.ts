@@ -4,7 +4,7 @@ import type { DefaultServer } from '../../../pgwire/client/options.js';
 import type { Wire } from '../../../pgwire/client/wire.js';
 import { inEachDatabase } from '../../computes/each-database.js';
 import { sql } from '../../computes/wire-sql.js';
-import type { OwnPassword } from '../registry/registry.js';
+import type { OwnPassword } from '../../records/branch-entries.js';
 import { saltOf } from './set-password.js';
 import { hideInNodeTree, hidePasswords, SECRET_KEYWORD } from './written-out.js';
 

@@ -6,10 +6,11 @@ import pg from 'pg';
 import { inSession } from '../../computes/own-session.js';
 import { sql } from '../../computes/wire-sql.js';
 import type { Operation } from '../../operation/operation.js';
-import { changeBranches } from '../registry/hosts.js';
+import { changeBranch } from '../registry/hosts.js';
 import { sealPassword } from './own-password.js';
 import { withPrivateServer } from '../private-server.js';
-import { BranchRegistry, type OwnPassword } from '../registry/registry.js';
+import { directoryOf } from '../registry/registry.js';
+import type { OwnPassword } from '../../records/branch-entries.js';
 import { passwordClause } from './set-password.js';
 
 /**
@@ -21,7 +22,7 @@ export async function replacePasswords(
   volumeId: string,
   former: OwnPassword,
 ): Promise<void> {
-  const root = BranchRegistry.use(home, (registry) => registry.directory({ volumeId }));
+  const root = directoryOf(home, { volumeId });
   const password = { ...sealPassword(home, true, former.role), choice: former.choice };
   const roles = [former, ...(former.others ?? [])].map(({ role }) => pg.escapeLiteral(role));
   await withPrivateServer({ root, timeoutMs }, (server) =>
@@ -38,5 +39,5 @@ export async function replacePasswords(
         );
     }),
   );
-  await changeBranches(home, (registry) => registry.change([{ volumeId, password }]));
+  await changeBranch(home, volumeId, () => ({ password }));
 }

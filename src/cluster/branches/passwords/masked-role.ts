@@ -3,8 +3,9 @@ import pg from 'pg';
 import { DbError } from '../../../base/errors.js';
 import type { Wire } from '../../../pgwire/client/wire.js';
 import { sql } from '../../computes/wire-sql.js';
-import { lineageOf } from '../../records/branch-rules.js';
-import type { Branch, OwnPassword } from '../registry/registry.js';
+import { lineageOf, type Entry } from '../../records/branch-entries.js';
+import type { Branch } from '../registry/registry.js';
+import type { OwnPassword } from '../../records/branch-entries.js';
 import { DEFAULT_DATABASE } from '../url.js';
 import { IS_PRIVILEGED } from './set-password.js';
 
@@ -41,8 +42,10 @@ export async function chooseMaskedRole(wire: Wire, branch: Branch, superuser: st
 }
 
 /** The default role of a masked branch's URL; '' if no ordinary one is known, so that the URL has none. */
-export function maskedRole(volumes: readonly Branch[], branch: Branch, superuser: string): string {
+export function maskedRole(entries: readonly Entry[], branch: Branch, superuser: string): string {
   const { password } = branch;
   if (password && (password.choice === 'owner' || isNamed(password, superuser))) return password.role;
-  return lineageOf(volumes, branch).find((one) => one.ordinaryOwner !== undefined)?.ordinaryOwner ?? '';
+  return (
+    lineageOf(entries, branch.volumeId).find((one) => one.ordinaryOwner !== undefined)?.ordinaryOwner ?? ''
+  );
 }

@@ -8,7 +8,7 @@ import { openSealed, sealContent } from '../../../engine/pages/effects/files.js'
 import { loadFileSecret } from '../../../net/security/secret.js';
 import { Cluster } from '../../records/cluster.js';
 import { clusterLayout } from '../../directory/layout.js';
-import type { OwnPassword } from '../registry/registry.js';
+import type { OwnPassword } from '../../records/branch-entries.js';
 
 const RANDOM_BYTES = 18;
 const PASSWORD_BYTES_MAX = 256;

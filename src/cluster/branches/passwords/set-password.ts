@@ -6,7 +6,7 @@ import { scramVerifier } from '../../../pgwire/client/password.js';
 import type { Wire } from '../../../pgwire/client/wire.js';
 import { sql } from '../../computes/wire-sql.js';
 import { openPassword } from './own-password.js';
-import type { OwnPassword } from '../registry/registry.js';
+import type { OwnPassword } from '../../records/branch-entries.js';
 
 /** The server gets only a verifier, but even that allows guessing, so no log or view may show it. */
 const UNLOGGED = [

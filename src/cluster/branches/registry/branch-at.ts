@@ -3,7 +3,7 @@ import { parseMoment } from '../../../engine/moment.js';
 import { homeOf, type BranchAt } from './branch-directory.js';
 import { syncBranches } from './hosts.js';
 import { splitAtMoment } from './names.js';
-import { BranchRegistry, MAIN } from './registry.js';
+import { MAIN, readRegistry } from './registry.js';
 
 /** The moment stays as the user wrote it. Throws CLUSTER_MISSING. */
 export async function splitBranchAt(
@@ -13,7 +13,7 @@ export async function splitBranchAt(
   if (!text.includes('@')) return { name: text, asOf: null };
   const home = homeOf(root);
   await syncBranches(home);
-  const names = BranchRegistry.use(home, ({ all }) => all.map(({ name }) => name));
+  const names = readRegistry(home).all.map(({ name }) => name);
   return splitAtMoment(text, (name) => name === MAIN || names.includes(name));
 }
 

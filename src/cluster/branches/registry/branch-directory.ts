@@ -24,7 +24,7 @@ import { Manifest, type VolumeInfo } from '../../records/manifest.js';
 import { unlinkSockets } from '../../files/socket-links.js';
 import type { VolumeRecord } from '../../records/volume-record.js';
 import { nameOfHost } from '../../network.js';
-import { BranchRegistry, MAIN } from './registry.js';
+import { directoryOf, MAIN, readRegistry } from './registry.js';
 
 const STOP_MS = 30_000;
 
@@ -67,12 +67,10 @@ export async function ensureDirectory(home: string, volumeId: string): Promise<s
  */
 export async function restoreDirectories(home: string, warn: (line: string) => void): Promise<boolean> {
   const findLost = (): { name: string; volumeId: string; layout: ClusterLayout }[] =>
-    BranchRegistry.use(home, (registry) =>
-      registry.all
-        .filter(({ name, state }) => name !== MAIN && state === 'ready')
-        .map((branch) => ({ ...branch, layout: clusterLayout(registry.directory(branch)) }))
-        .filter(({ layout }) => !existsSync(layout.manifest) || lostLinks(layout, home).length > 0),
-    );
+    readRegistry(home)
+      .all.filter(({ state }) => state === 'ready')
+      .map((branch) => ({ ...branch, layout: clusterLayout(directoryOf(home, branch)) }))
+      .filter(({ layout }) => !existsSync(layout.manifest) || lostLinks(layout, home).length > 0);
   if (findLost().length === 0) return false;
   return whileChanging(clusterLayout(home), async () => {
     let hasMade = false;
@@ -221,7 +219,7 @@ export function homeOf(root: string): string {
 export function rootOfBranch(root: string, name: string): string {
   const home = homeOf(root);
   if (name === MAIN) return home;
-  return BranchRegistry.use(home, (registry) => registry.directory(registry.getReady(name)));
+  return directoryOf(home, readRegistry(home).getReady(name));
 }
 
 /** Returns the name of the branch in the directory `root`. */
@@ -229,8 +227,5 @@ export function nameOfRoot(root: string): string {
   const home = homeOf(root);
   const { root: directory } = clusterLayout(root);
   if (home === directory) return MAIN;
-  return BranchRegistry.use(
-    home,
-    (registry) => registry.all.find((branch) => registry.directory(branch) === directory)?.name ?? MAIN,
-  );
+  return readRegistry(home).all.find((branch) => directoryOf(home, branch) === directory)?.name ?? MAIN;
 }

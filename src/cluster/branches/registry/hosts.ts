@@ -1,8 +1,9 @@
 /**
- * The names of branches on several hosts. They are in the document that the storage nodes keep, which no two
- * hosts change at once; the table in cluster.db is this host's copy. A cluster on one host has only that
- * table.
+ * Branches on several hosts. They are in the document that the storage nodes keep, which no two
+ * hosts change at once; the tables in cluster.db are this host's copy. A cluster on one host has only those
+ * tables.
  */
+import { randomUUID } from 'node:crypto';
 import { enoughAnswers } from '../../../base/time/waiting.js';
 import { DbError, isDbError } from '../../../base/errors.js';
 import type { MembersDocument } from '../../../engine/register/index.js';
@@ -15,20 +16,30 @@ import {
   withDocument,
   type DocumentAccess,
 } from '../../connections/document.js';
+import { presentEntries } from '../../../migrations/branch-entries.js';
+import type { BranchRecord, Difference, Entry, Volume } from '../../records/branch-entries.js';
+import { storeEntries, withTables } from '../../records/branch-tables.js';
 import { Cluster } from '../../records/cluster.js';
 import { branchDirectory, clusterLayout } from '../../directory/layout.js';
 import { whileNaming } from '../../directory/lock.js';
 import { sameMembers } from '../../records/members-document.js';
-import { ASK_TIMEOUT_MS, withNodes } from '../../connections/node-clients.js';
+import { ASK_TIMEOUT_MS, assertSameProtocol, withNodes } from '../../connections/node-clients.js';
 import { applyDestinations, ensureDirectory, removeDirectory, stopComputes } from './branch-directory.js';
 import { copyComputes, retireComputes } from './carry-over.js';
 import { recordNextExpiry } from './expiry.js';
 import { withSuffix } from './names.js';
-import { BranchRegistry, identityOf, MAIN, type Branch, type Difference } from './registry.js';
+import {
+  differenceOf,
+  MAIN,
+  readRegistry,
+  updateRegistry,
+  type Branch,
+  type BranchRegistry,
+} from './registry.js';
 
 interface WithBranches extends MembersDocument {
   /** Absent: no host has announced any. */
-  readonly branches?: readonly Branch[];
+  readonly branches?: readonly Entry[];
 }
 
 /**
@@ -53,7 +64,7 @@ export async function syncBranches(home: string): Promise<void> {
 
 /** A start gives branches the destinations that this host knows, and another host may have changed them. */
 export async function syncDestinations(home: string): Promise<void> {
-  if (BranchRegistry.use(home, ({ all }) => all.length > 0)) await syncBranches(home);
+  if (readRegistry(home).all.length > 0) await syncBranches(home);
 }
 
 /** As syncBranches(), which it spares the storage nodes if this host agrees with a document that was just seen. */
@@ -66,11 +77,10 @@ export async function syncBranchesWith(home: string, seen: MembersDocument | nul
  * otherwise take the first volume for main. Throws RESTORE_TOO_FEW, DOCUMENT_*.
  */
 export async function announceBranches(home: string): Promise<void> {
-  const untold = (): Branch[] =>
-    BranchRegistry.use(home, (registry) => registry.volumes).filter(({ isTold }) => !isTold);
+  const untold = (): Entry[] => readRegistry(home).stored.filter(({ isTold }) => !isTold);
   if (untold().length === 0) return;
   await syncBranches(home);
-  if (untold().some(({ name }) => name === MAIN)) throw tooFewForMain();
+  if (untold().some(isOfMain)) throw tooFewForMain();
 }
 
 /**
@@ -97,108 +107,115 @@ export async function syncMain(root: string): Promise<void> {
   if (tracker.successor(1)) await syncBranches(root);
 }
 
-/** Changes the table here and on all hosts, or nowhere. Throws as `work`, BRANCH_EXISTS, DOCUMENT_*. */
+/** Changes the tables here and on all hosts, or nowhere. Throws as `work`, BRANCH_EXISTS, DOCUMENT_*, WIRE_VERSION. */
 export function changeBranches(home: string, work: (registry: BranchRegistry) => void): Promise<void> {
-  return whileNaming(clusterLayout(home), () => changeEverywhere(home, work));
-}
-
-async function changeEverywhere(home: string, work: (registry: BranchRegistry) => void): Promise<void> {
-  const { before, after } = BranchRegistry.use(home, (registry) => {
-    const before = registry.volumes;
-    work(registry);
-    return { before, after: registry.volumes };
+  return whileNaming(clusterLayout(home), async () => {
+    // The change migrates cluster.db, after which a release that still runs could not even stop its cluster.
+    if (Cluster.use(home, ({ manifest }) => manifest.needsMigration)) await assertSameProtocol(home);
+    const { before, after } = updateRegistry(home, work);
+    try {
+      await withDocument(home, (access) => announce(home, access, differenceOf(before, after)));
+    } catch (err) {
+      store(home, differenceOf(after, before));
+      throw err;
+    }
+    recordNextExpiry(home);
   });
-  try {
-    await withDocument(home, (access) => announce(home, access, differenceOf(before, after)));
-  } catch (err) {
-    BranchRegistry.use(home, (registry) => registry.apply(differenceOf(after, before)));
-    throw err;
-  }
-  recordNextExpiry(home);
 }
 
-function isCurrent(home: string, announced: readonly Branch[]): boolean {
-  const here = BranchRegistry.use(home, (registry) => registry.volumes);
-  const { put, gone } = differenceOf(
-    here,
-    announced.map((branch) => ({ ...branch, isTold: true })),
-  );
+/** Changes the branch that has a volume, unless it is gone or has become main. Throws as changeBranches(). */
+export function changeBranch(
+  home: string,
+  volumeId: string,
+  change: (now: Branch) => Partial<BranchRecord>,
+): Promise<void> {
+  return changeBranches(home, (registry) => {
+    const now = registry.holderOf(volumeId);
+    if (now && now.id !== MAIN) registry.changeBranch(volumeId, change(now));
+  });
+}
+
+export function changeVolume(home: string, volumeId: string, change: Partial<Volume>): Promise<void> {
+  return changeBranches(home, (registry) => registry.changeVolume(volumeId, change));
+}
+
+const store = (home: string, change: Difference): void => withTables(home, (db) => storeEntries(db, change));
+const isOfMain = ({ branch }: Entry): boolean => branch?.id === MAIN;
+const told = (entries: readonly Entry[]): Entry[] => entries.map((entry) => ({ ...entry, isTold: true }));
+const isIn = (entries: readonly Entry[], { volumeId }: Entry): boolean =>
+  entries.some((other) => other.volumeId === volumeId);
+const hasSame = (key: 'id' | 'name', entries: readonly Entry[], { branch }: Entry): boolean =>
+  branch !== undefined && entries.some((other) => other.branch?.[key] === branch[key]);
+
+function isCurrent(home: string, announced: readonly Entry[]): boolean {
+  const { put, gone } = differenceOf(readRegistry(home).stored, told(announced));
   return put.length + gone.length === 0;
 }
 
-/**
- * Merges the document into the table. Branches that only this host knows were made before there were others,
- * and are announced. Branches that others have deleted are removed here, too.
- */
-async function takeOver(home: string, access: DocumentAccess, announced: readonly Branch[]): Promise<void> {
-  const here = BranchRegistry.use(home, (registry) => registry.volumes);
-  const isAnnounced = ({ volumeId }: Branch): boolean =>
-    announced.some((other) => other.volumeId === volumeId);
+/** The entries that only this host knows, in a form that can be added to the announced ones. Pure. */
+export function ownEntries(here: readonly Entry[], announced: readonly Entry[]): Entry[] {
   // A command that is killed before it announces the first change of main leaves the first volume as a kept state.
-  const isUndone = ({ parentId }: Branch): boolean =>
-    parentId === '' && here.some((branch) => branch.name === MAIN && isAnnounced(branch));
-  const own = here
-    .filter((branch) => !branch.isTold && !isAnnounced(branch) && !isUndone(branch))
-    // Another host may have made one of the same name, before either knew of the other's.
-    .map((branch) =>
-      announced.some(({ name }) => name === branch.name)
-        ? { ...branch, name: withSuffix(branch.name, `_${branch.volumeId.slice(0, 8)}`) }
-        : branch,
-    );
-  for (const branch of announced) {
-    if (!here.some(({ volumeId }) => volumeId === branch.volumeId))
-      await ensureDirectory(home, branch.volumeId);
-    const previous = here.find((one) => identityOf(one) === identityOf(branch));
-    if (!previous || previous.volumeId === branch.volumeId) continue;
+  const isUndone = ({ parentId }: Entry): boolean =>
+    parentId === '' && here.some((one) => isOfMain(one) && isIn(announced, one));
+  return here
+    .filter((entry) => !entry.isTold && !isIn(announced, entry) && !isUndone(entry))
+    .map((entry) => {
+      // Another host may have made or restored the same branch, before either knew of the other's change.
+      const [id, name] = [hasSame('id', announced, entry), hasSame('name', announced, entry)];
+      const { volumeId, branch } = entry;
+      if (!branch || !(id || name)) return entry;
+      const other = withSuffix(branch.name, `_${volumeId.slice(0, 8)}`);
+      return { ...entry, branch: { ...branch, ...(id && { id: randomUUID() }), name: other } };
+    });
+}
+
+/**
+ * Merges the document into the tables. Branches that only this host knows were made before there were others,
+ * and are announced. Volumes that others have deleted are removed here, too.
+ */
+async function takeOver(home: string, access: DocumentAccess, announced: readonly Entry[]): Promise<void> {
+  const here = readRegistry(home).stored;
+  const own = ownEntries(here, announced);
+  for (const entry of announced) {
+    if (!isIn(here, entry)) await ensureDirectory(home, entry.volumeId);
+    const previous = here.find((one) => !isOfMain(one) && hasSame('id', [entry], one));
+    if (!previous || previous.volumeId === entry.volumeId) continue;
     // Another host has reset or restored the branch.
-    const [from, to] = [
-      await ensureDirectory(home, previous.volumeId),
-      await ensureDirectory(home, branch.volumeId),
-    ];
+    const from = await ensureDirectory(home, previous.volumeId);
+    const to = await ensureDirectory(home, entry.volumeId);
     await stopComputes(from);
     await copyComputes(from, to);
     await retireComputes(from, to);
   }
-  for (const branch of here) {
-    if (!branch.isTold || isAnnounced(branch)) continue;
-    const root = BranchRegistry.use(home, (registry) => registry.directory(branch));
+  for (const entry of here) {
+    if (!entry.isTold || isIn(announced, entry)) continue;
+    const root = branchDirectory(access.layout, entry.volumeId);
     await stopComputes(root);
     await removeDirectory(root);
   }
-  const change = differenceOf(here, [...announced.map((branch) => ({ ...branch, isTold: true })), ...own]);
-  if (change.put.length + change.gone.length > 0)
-    BranchRegistry.use(home, (registry) => registry.apply(change));
+  const change = differenceOf(here, [...told(announced), ...own]);
+  store(home, change);
   for (const { volumeId } of change.put) await applyDestinations(branchDirectory(access.layout, volumeId));
   recordNextExpiry(home);
   await announce(home, access, { put: own, gone: [] });
 }
 
 async function announce(home: string, access: DocumentAccess, { put, gone }: Difference): Promise<void> {
-  // Branches that are still being created are not announced.
-  const changed = put.filter(({ state }) => state !== 'creating').map(({ isTold: _, ...branch }) => branch);
+  // Volumes that are still being created are not announced.
+  const changed = put.filter(({ state }) => state !== 'creating').map(({ isTold: _, ...entry }) => entry);
   if (changed.length + gone.length === 0) return;
   const { isOnNodes } = await changeDocument(access, (now) => {
-    const before = branchesIn(now);
-    const others = before.filter(
-      ({ volumeId }) => !gone.includes(volumeId) && !changed.some((branch) => branch.volumeId === volumeId),
-    );
-    const taken = changed.find(({ name }) => others.some((other) => other.name === name));
-    if (taken) throw new DbError('BRANCH_EXISTS', `another host has made a branch "${taken.name}"`);
+    const others = branchesIn(now).filter((one) => !gone.includes(one.volumeId) && !isIn(changed, one));
+    const taken = changed.find((one) => hasSame('name', others, one) || hasSame('id', others, one));
+    if (taken) throw new DbError('BRANCH_EXISTS', `another host has made a branch "${taken.branch!.name}"`);
     return {
       ...sameMembers(access.layout, access.record, now),
       branches: [...others, ...changed],
     } as WithBranches;
   });
-  if (!isOnNodes) {
-    // Computes trust the storage nodes, which would keep naming the former main.
-    if (changed.some(({ name }) => name === MAIN)) throw tooFewForMain();
-    return;
-  }
-  const isUpdate = ({ volumeId }: Branch): boolean => changed.some((branch) => branch.volumeId === volumeId);
-  BranchRegistry.use(home, (registry) => {
-    const put = registry.volumes.filter(isUpdate).map((branch) => ({ ...branch, isTold: true }));
-    registry.apply({ put, gone: [] });
-  });
+  if (isOnNodes) store(home, { put: told(changed), gone: [] });
+  // Computes trust the storage nodes, which would keep naming the former main.
+  else if (changed.some(isOfMain)) throw tooFewForMain();
 }
 
 function tooFewForMain(): DbError {
@@ -209,17 +226,9 @@ function tooFewForMain(): DbError {
   );
 }
 
-function differenceOf(before: readonly Branch[], after: readonly Branch[]): Difference {
-  const old = new Map(before.map((branch) => [branch.volumeId, JSON.stringify(branch)]));
-  return {
-    put: after.filter((branch) => old.get(branch.volumeId) !== JSON.stringify(branch)),
-    gone: [...old.keys()].filter((volumeId) => !after.some((branch) => branch.volumeId === volumeId)),
-  };
-}
-
 /** Throws DOCUMENT_UNREADABLE, USAGE_BRANCH. */
-function branchesIn(document: MembersDocument | null): readonly Branch[] {
-  const branches = listIn<Branch>(document, 'branches', 'name');
+function branchesIn(document: MembersDocument | null): readonly Entry[] {
+  const branches = presentEntries(listIn<Entry>(document, 'branches', 'volumeId'));
   for (const { volumeId } of branches) checkBranchId(volumeId);
   return branches;
 }

@@ -7,7 +7,7 @@ import { within } from '../../../base/time/waiting.js';
 import { Cluster } from '../../records/cluster.js';
 import { clusterLayout } from '../../directory/layout.js';
 import { syncBranches } from './hosts.js';
-import { BranchRegistry, labelOf, MAIN } from './registry.js';
+import { isKept, labelOf, MAIN, readRegistry } from './registry.js';
 
 const RECENT_MS = 250;
 /** File times are coarse: two changes within this time may have the same one. */
@@ -45,15 +45,14 @@ export class KnownBranches {
     if (freshness === 'recent' && this.last && nowMs - this.last.atMs < RECENT_MS) return this.last.branches;
     const version = this.versionOnDisk();
     if (version !== null && version === this.last?.version) return this.last.branches;
-    const branches = BranchRegistry.use(this.home, ({ main, all }) =>
-      [main, ...all.filter(({ state }) => state === 'ready')].map((branch) => ({
-        name: branch.name,
-        label: labelOf(branch),
-        volumeId: branch.volumeId,
-        isMain: branch.name === MAIN,
-        isPutAside: branch.name !== MAIN && (branch.keptAt !== undefined || branch.isPutAside === true),
-      })),
-    );
+    const { main, all } = readRegistry(this.home);
+    const branches = [main, ...all.filter(({ state }) => state === 'ready')].map((branch) => ({
+      name: branch.name,
+      label: labelOf(branch),
+      volumeId: branch.volumeId,
+      isMain: branch.name === MAIN,
+      isKept: isKept(branch),
+    }));
     this.last = { branches, atMs: performance.now(), version };
     return branches;
   }

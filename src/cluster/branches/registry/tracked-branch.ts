@@ -2,12 +2,12 @@
 import { Cluster } from '../../records/cluster.js';
 import { homeOf } from './branch-directory.js';
 import { syncBranches } from './hosts.js';
-import { BranchRegistry, identityOf, type Branch } from './registry.js';
+import { directoryOf, MAIN, readRegistry, type Branch } from './registry.js';
 
 export class TrackedBranch {
   private constructor(
     readonly home: string,
-    private readonly identity: string,
+    private readonly id: string,
   ) {}
 
   /** Null unless `root` is the directory of a branch. Throws CLUSTER_MISSING. */
@@ -15,16 +15,14 @@ export class TrackedBranch {
     const { isBranch, volumeId } = Cluster.use(root, ({ manifest }) => manifest.volume);
     if (!isBranch) return null;
     const home = homeOf(root);
-    const branch = BranchRegistry.use(home, ({ all }) => all.find((one) => one.volumeId === volumeId));
-    return branch ? new TrackedBranch(home, identityOf(branch)) : null;
+    const branch = readRegistry(home).holderOf(volumeId);
+    return branch && branch.id !== MAIN ? new TrackedBranch(home, branch.id) : null;
   }
 
   /** The branch as this host knows it, with its directory; null once it is deleted. */
   get current(): (Branch & { readonly root: string }) | null {
-    return BranchRegistry.use(this.home, (registry) => {
-      const branch = registry.volumes.find((one) => identityOf(one) === this.identity && !one.isGivenUp);
-      return branch ? { ...branch, root: registry.directory(branch) } : null;
-    });
+    const branch = readRegistry(this.home).withId(this.id);
+    return branch ? { ...branch, root: directoryOf(this.home, branch) } : null;
   }
 
   /**

@@ -2,7 +2,7 @@
 import { setImmediate } from 'node:timers/promises';
 import { adoptBranch, announceHost } from '../../branches/branch-hosts.js';
 import { syncBranchesWith } from '../../branches/registry/hosts.js';
-import { BranchRegistry } from '../../branches/registry/registry.js';
+import { directoryOf, readRegistry } from '../../branches/registry/registry.js';
 import { startCluster } from '../../daemons/start.js';
 import { stopCluster } from '../../daemons/stop.js';
 import { Cluster } from '../../records/cluster.js';
@@ -77,10 +77,8 @@ export class RecordFollower {
     if (isRemoved(home)) return this.leaveOnce();
     await syncBranchesWith(home, document);
     const { address } = ownHost(home)!;
-    const given = BranchRegistry.use(home, (registry) =>
-      registry.all.flatMap((one) =>
-        one.hosts?.[address] ? { name: one.name, root: registry.directory(one) } : [],
-      ),
+    const given = readRegistry(home).all.flatMap((one) =>
+      one.hosts?.[address] ? { name: one.name, root: directoryOf(home, one) } : [],
     );
     for (const { name, root } of given) {
       // One that runs has nothing to take over.

@@ -2,7 +2,7 @@
 import { DbError, isDbError } from '../../../base/errors.js';
 import { endpointOf } from '../../../storage/config.js';
 import { syncBranches } from '../../branches/registry/hosts.js';
-import { BranchRegistry } from '../../branches/registry/registry.js';
+import { readRegistry } from '../../branches/registry/registry.js';
 import { networkOf } from '../../network.js';
 import { addressOfHost, knownHosts, type RecordedHost } from '../../records/known-hosts.js';
 import { clusterLayout } from '../../directory/layout.js';
@@ -57,7 +57,7 @@ export async function listHosts(home: string, warn?: (line: string) => void): Pr
   };
   const nodesAt = members.map(({ id, host }) => ({ name: id, at: addressOf('nodes', id, host) }));
   const computesAt = computes.map(({ name, host }) => ({ name, at: addressOf('computes', name, host) }));
-  const branches = BranchRegistry.use(home, ({ all }) => all);
+  const branches = readRegistry(home).all;
   const addresses = new Set([...recorded.keys(), ...[...nodesAt, ...computesAt].map(({ at }) => at)]);
   return [...addresses].sort().map((address) => {
     const namesIn = (daemons: typeof nodesAt): string[] =>

@@ -5,8 +5,9 @@
 import { DbError, ignoring } from '../../../base/errors.js';
 import { withHost } from '../../branches/branch-hosts.js';
 import { rootOfBranch } from '../../branches/registry/branch-directory.js';
-import { changeBranches } from '../../branches/registry/hosts.js';
-import { BranchRegistry, type BranchOnHost } from '../../branches/registry/registry.js';
+import { changeBranch } from '../../branches/registry/hosts.js';
+import { readRegistry } from '../../branches/registry/registry.js';
+import type { BranchOnHost } from '../../records/branch-entries.js';
 import { removeMember } from '../../change-members.js';
 import { removeReplica, stopComputeNamed } from '../../computes/computes.js';
 import { promote } from '../../computes/promote.js';
@@ -39,10 +40,8 @@ export async function removeHost(options: RemoveHostOptions): Promise<ListedHost
     throw new DbError('CLUSTER_PRIMARY', `no host but ${address} has a compute`, {
       hint: 'Add one on another host first: aurora replica add NAME',
     });
-  const branches = BranchRegistry.use(home, ({ all }) =>
-    all.flatMap(({ name, volumeId, hosts }) =>
-      hosts?.[address] ? { name, volumeId, there: hosts[address] } : [],
-    ),
+  const branches = readRegistry(home).all.flatMap(({ name, volumeId, hosts }) =>
+    hosts?.[address] ? { name, volumeId, there: hosts[address] } : [],
   );
 
   await handOver(home, leaving.computes, progress);
@@ -105,14 +104,12 @@ async function passOn(
   there: BranchOnHost,
 ): Promise<boolean> {
   let isPassed = false;
-  await changeBranches(home, (registry) => {
-    const branch = registry.all.find((one) => one.volumeId === volumeId);
-    if (!branch) return;
+  await changeBranch(home, volumeId, (branch) => {
     const others = withHost(branch, from, undefined);
     isPassed = others === undefined;
     // The first compute has the name of its host's, for which a certificate exists.
     const computes = there.computes.map((one, i) => (i === 0 ? { ...one, name: heir.computes[0]! } : one));
-    registry.change([{ volumeId, hosts: others ?? { [heir.address]: { ...there, computes } } }]);
+    return { hosts: others ?? { [heir.address]: { ...there, computes } } };
   });
   return isPassed;
 }

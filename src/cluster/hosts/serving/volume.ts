@@ -6,7 +6,7 @@ import { clusterLayout } from '../../directory/layout.js';
 import { makeDirectories } from '../../files/new-directory.js';
 import { realPath } from '../../directory/place.js';
 import { unlessAbsent } from '../../../base/absent-files.js';
-import { runsHere } from '../../records/runs-here.js';
+import { runsHere } from '../../computes/here.js';
 import type { Say } from '../../operation/operation.js';
 import { settleAsSameMember } from '../../files/new-place.js';
 import { START_MS } from '../../daemons/supervise.js';

@@ -42,13 +42,16 @@ export class MainBranch {
   }
 }
 
+type Listed = Partial<Record<'volumeId' | 'postgresMajor' | 'name', unknown>> & {
+  branch?: { name?: unknown };
+};
+
 /** The rest of the list is for commands, which check it. */
 function mainIn(text: string): AgreedMain | null {
   const { branches } = parseDocument(text) as { branches?: unknown };
   if (!Array.isArray(branches)) return null;
-  const main = branches.find((branch: { name?: unknown } | null) => branch?.name === MAIN) as
-    | { volumeId?: unknown; postgresMajor?: unknown }
-    | undefined;
+  // Documents up to release 0.14 have the name in the entry itself.
+  const main = (branches as (Listed | null)[]).find((entry) => (entry?.branch ?? entry)?.name === MAIN);
   const { volumeId, postgresMajor } = main ?? {};
   if (typeof volumeId !== 'string') return null;
   return typeof postgresMajor === 'number' ? { volumeId, postgresMajor } : { volumeId };
