@@ -149,6 +149,7 @@ export const JOBS = {
   'postgres-17': { env: { PG_MAJOR: '17' }, selection: 'postgres-17' },
   'postgres-19': { env: { PG_MAJOR: '19' }, selection: 'postgres-19' },
   repeat: { selection: 'first' },
+  coverage: { command: ['node', 'bin/coverage.js'] },
   unchanged: { env: THOROUGH, selection: 'unchanged', needsSysbench: true },
   'every-write': tests('storage/failed-writes.test backup/failed-writes.test'),
   rolling: program('hosts/rolling'),
@@ -208,6 +209,7 @@ export const NIGHTLY = {
   'postgres-17': [step('postgres-17', 6)],
   // A test that fails by chance shows here, on code that CI has passed.
   repeat: [step('repeat', 5)],
+  coverage: [step('coverage', 10)],
   rolling: [step('rolling', 3)],
   replay: [step('redo|redo-17', 4), step('wal-coverage', 5)],
   simulations: [soak('sim', 3, 0.5), soak('fuzz', 1, 0.5), soak('failed-writes', 2, 2)],

@@ -85,3 +85,8 @@ jobs:
         with:
           name: long-${{ matrix.part }}
           path: ${{ runner.temp }}/output.log
+      - uses: actions/upload-artifact@v6
+        if: always() && matrix.part == 'coverage'
+        with:
+          name: coverage-report
+          path: /opt/openaurora/long-tier/coverage

@@ -41,6 +41,8 @@ function cleanEnvironment(extra: Record<string, string>): NodeJS.ProcessEnv {
       )
     )
       env[name] = value;
+  // It has bin/coverage-hook.js then.
+  if (env['NODE_V8_COVERAGE']) env['NODE_OPTIONS'] = process.env['NODE_OPTIONS'];
   return { ...env, NO_COLOR: '1', ...extra };
 }
 
