@@ -30,6 +30,9 @@ interface Report {
   }[];
 }
 
+/** Before any node has started. */
+const begunMs = performance.now();
+
 describe('aurora inspect gossip', function () {
   this.timeout(120_000);
   let volume: TestVolume;
@@ -95,7 +98,7 @@ describe('aurora inspect gossip', function () {
     );
     const n1 = nodes[0]!.members!.find(({ id }) => id === 'n1')!;
     assert.deepEqual([n1.self, n1.state, parseLsn(n1.scl)], [false, 'alive', volume.recording.importLsn]);
-    assert.ok(n1.newsAgeMs! >= 0 && n1.newsAgeMs! < 60_000);
+    assert.ok(n1.newsAgeMs! >= 0 && n1.newsAgeMs! < performance.now() - begunMs);
   });
 
   it('refuses an unknown node, and lists the known ones', async () => {

@@ -8,6 +8,7 @@ import { DbError, isDbError } from '../../src/base/errors.js';
 import { lsn } from '../../src/engine/lsn.js';
 import { QuorumConfig } from '../../src/engine/quorum/config.js';
 import type { Configuration, WriterKind } from '../../src/engine/quorum/types.js';
+import { withinFakeMs } from '../helpers/fake-time.js';
 import { FakeLinks, FakeNode, settle, silent } from './fake-storage.js';
 
 const BASE = lsn(1024 * 1024);
@@ -95,9 +96,7 @@ describe('elect', () => {
   it('succeeds without a node that hangs', async () => {
     up(1, 2, 3);
     links.client('2')!.promise = () => new Promise(() => undefined);
-    const begun = Date.now();
-    assert.equal((await run()).recoveryLsn, BASE + 200);
-    assert.ok(Date.now() - begun < 2000);
+    assert.equal((await withinFakeMs(2000, run)).recoveryLsn, BASE + 200);
   });
 
   it('waits for learners to become voters, and names them when they do not', async () => {

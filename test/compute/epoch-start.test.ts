@@ -61,7 +61,8 @@ describe('the beginning of an epoch', function () {
       },
     );
     const storage = volume.nodes.map(({ id, endpoint }) => ({ id, ...endpoint }));
-    const config = { name: 'primary', electTimeoutMs: 60_000, quorum: { write: 2, read: 2 }, storage };
+    // An election that waits for its timeout outlasts this test.
+    const config = { name: 'primary', electTimeoutMs: 3_600_000, quorum: { write: 2, read: 2 }, storage };
     links = new StorageLinks(storage, {
       secret: Buffer.from(volume.secret),
       tls: null,
@@ -73,9 +74,7 @@ describe('the beginning of an epoch', function () {
     await new Promise<void>((resolve) => {
       links.on('up', () => links.connected().length === ids.length && resolve());
     });
-    const from = performance.now();
     begun = await beginEpoch({ config: config as ComputeConfig, links, log }, () => undefined);
-    assert.ok(performance.now() - from < 30_000, 'without waiting for a time-out');
     assert.equal(said.filter((msg) => msg === 'elected').length, 2);
     assert.ok(
       said.some((msg) => msg.endsWith('electing again')),

@@ -365,9 +365,11 @@ describe('the page-in library', function () {
       assert.equal(read, '-1 EIO');
       assert.equal(write, '-1 EIO');
       assert.match(said!, /base\/5\/100: blocks 0\.\.0: page agent \S+: connect: No such file or directory/);
+      assert.ok(said!.match(/page agent/g)!.length <= 2, `a call waited more than once: ${said}`);
     }
     const took = Date.now() - begin;
-    assert.ok(took >= 800 && took < 5000, `took ${took} ms`);
+    // The default timeout, twice, would outlast this test.
+    assert.ok(took >= 800, `took ${took} ms`);
     assert.ok(map().every((b) => b === 0));
   });
 

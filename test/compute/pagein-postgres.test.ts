@@ -301,13 +301,14 @@ describe('PostgreSQL on demand-paged files', function () {
     await server.restartAgent();
     assert.deepEqual((await patient).rows, [{ count: '39000' }]);
     await server.agent.close();
-    const begin = Date.now();
+    // The default timeout would outlast this test.
     await assert.rejects(session.query('select sum(length(body)) from documents'), {
       code: '58030',
       message: /the storage nodes did not answer in time/,
     });
-    assert.ok(Date.now() - begin < 4000);
     assert.match(server.log, /openaurora pagein: base\/5\/\d+: blocks \d+\.\.\d+: page agent .*: connect:/);
+    const timeouts = server.log.match(/openaurora pagein: .*: connect:/g)!;
+    assert.ok(timeouts.length <= 2, timeouts.join('\n'));
     await server.restartAgent();
     assert.deepEqual((await session.query('select count(length(body)) from documents')).rows, [
       { count: '40' },

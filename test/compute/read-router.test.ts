@@ -8,6 +8,7 @@ import { RecentLatencies } from '../../src/compute/nodes/hedging.js';
 import { ReadRouter } from '../../src/compute/nodes/read-router.js';
 import { DbError } from '../../src/base/errors.js';
 import type { StorageClient } from '../../src/net/storage-client.js';
+import { withinFakeMs } from '../helpers/fake-time.js';
 
 /** As much of a client as the router looks at; `answer` is what a read of it does. */
 class FakeClient {
@@ -20,7 +21,7 @@ class FakeClient {
 }
 
 const prompt = (name: string) => async (): Promise<string> => {
-  await sleep(1);
+  await new Promise((resolve) => setTimeout(resolve, 1)); // the global one, which can be faked
   return name;
 };
 /** Time that passes only while a node answers: how busy the machine is counts for nothing. */
@@ -127,23 +128,26 @@ describe('ReadRouter', () => {
   it('delays page reads by only the hedge when a node stalls, and soon stops asking that node', async () => {
     const nodes = ['a', 'b', 'c'].map((name) => new FakeClient(name, prompt(name)));
     const { router, readPages } = set(...nodes);
-    for (let i = 0; i < 20; i++) await Promise.all(Array.from({ length: 6 }, readPages));
     const [stalled] = nodes as [FakeClient, FakeClient, FakeClient];
-    stalled.answer = never;
-    const before = stalled.asked;
+    let before = 0;
     const times: number[] = [];
     const timed = async (): Promise<void> => {
       const begun = performance.now();
       assert.notEqual(await readPages(), 'a');
       times.push(performance.now() - begun);
     };
-    for (let i = 0; i < 40; i++) await Promise.all(Array.from({ length: 6 }, timed));
+    await withinFakeMs(20_000, async () => {
+      for (let i = 0; i < 20; i++) await Promise.all(Array.from({ length: 6 }, readPages));
+      stalled.answer = never;
+      before = stalled.asked;
+      for (let i = 0; i < 40; i++) await Promise.all(Array.from({ length: 6 }, timed));
+    });
     assert.ok(stalled.asked > before, 'it was asked, so there was something to hedge');
     assert.ok(stalled.asked - before < 40, `still asked ${stalled.asked - before} times`);
     const hedges = router.shares().reduce((sum, share) => sum + share.hedges, 0);
     assert.ok(hedges >= stalled.asked - before, `${hedges} hedges`);
     times.sort((x, y) => x - y);
-    assert.ok(times.at(-1)! < 500, `the slowest read took ${times.at(-1)!.toFixed(1)} ms`);
+    assert.ok(times.at(-1)! < 20, `the slowest read took ${times.at(-1)!.toFixed(1)} ms`);
   });
 
   it('waits for the slow one when the hedge fails', async () => {

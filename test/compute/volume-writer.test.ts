@@ -9,6 +9,7 @@ import { lsn, type Lsn } from '../../src/engine/lsn.js';
 import { QuorumConfig } from '../../src/engine/quorum/config.js';
 import { WriterCore } from '../../src/engine/quorum/writer.js';
 import { buildLog, SEGMENT, type Placed } from '../engine/wal/log-builder.js';
+import { withinFakeMs } from '../helpers/fake-time.js';
 import { FakeLinks, FakeNode, settle, silent } from './fake-storage.js';
 
 const BASE = lsn(SEGMENT);
@@ -140,14 +141,14 @@ describe('VolumeWriter', () => {
         return start(message);
       };
     }
-    writer = new VolumeWriter(core, links.asLinks(), silent, SEGMENT);
+    links.pace.every = () => () => undefined; // a heartbeat would tell them too
     const { endLsn } = records[0]!;
-    append(0, endLsn - X); // before any node has started the epoch
     const isTold = ({ appends }: FakeNode): boolean => appends.some(({ commitLsn }) => commitLsn >= endLsn);
-    for (const begun = performance.now(); !nodes.every(isTold);) {
-      await settle();
-      assert.ok(performance.now() - begun < 800, 'only the next heartbeat would tell them');
-    }
+    await withinFakeMs(800, async () => {
+      writer = new VolumeWriter(core, links.asLinks(), silent, SEGMENT);
+      append(0, endLsn - X); // before any node has started the epoch
+      while (!nodes.every(isTold)) await settle();
+    });
   });
 
   it('sends no more than a few seconds of WAL to a node that does not acknowledge', async () => {

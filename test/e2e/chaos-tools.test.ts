@@ -132,6 +132,7 @@ describe('among the tools of the fault matrix,', function () {
     it('a slow disk syncs late, a wrong clock shows another time, and timers do not care', async () => {
       io.setSyncDelay(200);
       io.setClock(-3_600_000);
+      const before = Date.now();
       const found = await under(`
         const begun = performance.now();
         const fd = fs.openSync(at('file'), 'r+');
@@ -141,14 +142,13 @@ describe('among the tools of the fault matrix,', function () {
         await new Promise((resolve) => setTimeout(resolve, 50));
         return { syncedMs, now: Date.now() };`);
       assert.ok((found['syncedMs'] as number) >= 400, `${found['syncedMs'] as number} ms`);
-      const behind = Date.now() - (found['now'] as number);
-      assert.ok(behind >= 3_600_000 && behind < 3_660_000, `${behind} ms behind`);
+      const corrected = (found['now'] as number) + 3_600_000;
+      assert.ok(corrected >= before && corrected <= Date.now(), `${corrected - before} ms after the start`);
       const { syncsDelayed, clockReads } = io.bites();
       assert.ok(syncsDelayed === 2 && clockReads > 0);
       io.heal();
-      assert.ok(
-        Math.abs(((await under('return { now: Date.now() };'))['now'] as number) - Date.now()) < 60_000,
-      );
+      const healed = (await under('return { now: Date.now() };'))['now'] as number;
+      assert.ok(healed >= corrected && healed <= Date.now());
     });
   });
 

@@ -174,7 +174,8 @@ describe('e2e: the scrub', function () {
       const { scrub } = await untilStatus(id, 'a pass', (s) => s.scrub.passes >= 1);
       assert.deepEqual([scrub.pagesDiffering, scrub.lastError, scrub.findings], [0, null, []]);
       assert.ok(scrub.pagesCompared > 500 && scrub.bytesVerified > 1024 * 1024, JSON.stringify(scrub));
-      assert.ok(Date.now() - Date.parse(scrub.lastPassAt!) < 60_000);
+      const passedAt = Date.parse(scrub.lastPassAt!);
+      assert.ok(passedAt >= performance.timeOrigin && passedAt <= Date.now(), scrub.lastPassAt!);
     }
   });
 

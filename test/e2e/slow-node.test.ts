@@ -13,8 +13,6 @@ import { freeze } from '../helpers/freeze.js';
 const TABLES = 13;
 const BLOCKS = 463;
 const READS = 300;
-/** Time that a loaded machine may add to the hedge, which is the 95th percentile of reads and 5 ms at least. */
-const SLACK_MS = 100;
 
 describe('e2e: a slow storage node', function () {
   this.timeout(120_000);
@@ -66,8 +64,9 @@ describe('e2e: a slow storage node', function () {
 
   const metrics = (): Promise<string> => metricsOfCompute(cluster.socketDir, 'primary');
 
-  async function reads(): Promise<Record<string, number>> {
-    const found = [...(await metrics()).matchAll(/^aurora_compute_node_reads_total\{node="(\d)"\} (\d+)$/gm)];
+  async function reads(kind: 'reads' | 'hedges' = 'reads'): Promise<Record<string, number>> {
+    const line = new RegExp(`^aurora_compute_node_${kind}_total\\{node="(\\d)"\\} (\\d+)$`, 'gm');
+    const found = [...(await metrics()).matchAll(line)];
     return Object.fromEntries(found.map(([, node, n]) => [node!, Number(n)]));
   }
 
@@ -97,20 +96,21 @@ describe('e2e: a slow storage node', function () {
     for (const [i, part] of shares.entries())
       assert.ok(part > 0.03, `node ${i + 1} had ${part} of the reads`);
     slow = String(shares.indexOf(Math.max(...shares)) + 1);
+    const hedges = async (): Promise<number> => Math.sumPrecise(Object.values(await reads('hedges')));
+    const hedgedBefore = await hedges();
     freeze(cluster.storagePid(slow)!);
     const stopped = await read(READS);
     const after = await reads();
+    const hedged = (await hedges()) - hedgedBefore;
     process.kill(cluster.storagePid(slow)!, 'SIGCONT');
     const figure = (times: number[]): string =>
       `p50 ${times[times.length >> 1]!.toFixed(1)}, p99 ${p99(times).toFixed(1)}, longest ${times.at(-1)!.toFixed(1)} ms`;
     console.log(
       `      all nodes: ${figure(healthy)}, shares ${shares.map((part) => (100 * part).toFixed(0)).join(' ')} %\n      one stopped: ${figure(stopped)}, with ${(100 * share(slow, between, after)).toFixed(1)} % of the reads`,
     );
-    assert.ok(
-      p99(stopped) < 3 * p99(healthy) + SLACK_MS,
-      `p99 went from ${p99(healthy)} to ${p99(stopped)} ms`,
-    );
-    assert.ok(stopped.at(-1)! < 3000, `a read took ${stopped.at(-1)} ms`);
+    // No read waited for a timeout. test/compute/read-router.test.ts limits the time until a hedge.
+    const unanswered = after[slow]! - between[slow]!;
+    assert.ok(unanswered > 0 && hedged >= unanswered, `${hedged} hedges for ${unanswered} reads`);
     assert.ok(share(slow, between, after) < 0.15, `the stopped node had ${share(slow, between, after)}`);
     assert.match(await metrics(), /^aurora_compute_node_hedges_total\{node="\d"\} [1-9]/m);
   });

@@ -21,6 +21,7 @@ import { isDbError } from '../../src/base/errors.js';
 import { aurora } from '../commands/cli.js';
 import { auditBank, createBank, runBank } from '../helpers/bank.js';
 import { eventually, PATIENCE_MS, TestCluster } from '../helpers/cluster.js';
+import { withEnvironment } from '../helpers/storage-settings.js';
 import { THOROUGH } from '../helpers/thorough.js';
 import { gone } from '../../src/base/daemon/pid-file.js';
 import { computeDaemonName } from '../../src/cluster/directory/running.js';
@@ -536,10 +537,14 @@ describe('e2e: on stop and start,', function () {
   });
 
   describe('with three storage nodes,', () => {
+    /** A stop that waits for a timeout of this length outlasts its test. */
+    const ENDLESS_MS = 3_600_000;
+    const PATIENT = { AURORA_COMPUTE_SETTINGS: JSON.stringify({ electTimeoutMs: ENDLESS_MS }) };
+
     before(async () => {
       if (existsSync(cluster.root)) await cluster.destroy();
       acknowledged.clear();
-      cluster = await TestCluster.start();
+      cluster = await withEnvironment(PATIENT, () => TestCluster.start());
       await inSession(createBank);
     });
 
@@ -555,12 +560,9 @@ describe('e2e: on stop and start,', function () {
         (err) => isDbError(err, 'CLUSTER_TIMEOUT') && /-m immediate/.test(err.hint ?? ''),
       );
       assert.ok(cluster.computePid() !== null, 'a stop that timed out continues');
-      const begun = Date.now();
-      await stop('immediate');
-      const tookMs = Date.now() - begun;
-      assert.ok(tookMs < PATIENCE_MS / 2, `immediate took ${tookMs} ms`);
+      await stop('immediate', ENDLESS_MS);
       assert.ok((await pending) instanceof Error, 'a commit without a quorum must not be acknowledged');
-      await cluster.start();
+      await withEnvironment(PATIENT, () => cluster.start());
       await audit();
     });
 
@@ -573,10 +575,7 @@ describe('e2e: on stop and start,', function () {
         const [compute] = (await cluster.status()).computes;
         return compute!.state === 'starting' && compute!.postgresPid === null;
       });
-      const begun = Date.now();
-      await stop('fast');
-      const tookMs = Date.now() - begun;
-      assert.ok(tookMs < PATIENCE_MS / 2, `the stop took ${tookMs} ms`);
+      await stop('fast', ENDLESS_MS);
       await cluster.start();
       await audit();
     });

@@ -30,7 +30,7 @@ const REDO = { walLogHints: false, checksums: false };
 const PAGE = 8192;
 const MARGIN = Buffer.alloc(PAGE, 0xa5);
 const SAMPLES_PER_TYPE = 3;
-/** A case takes a millisecond or so; the machine may be busy. */
+/** Processor time, of which a case takes a millisecond or so. */
 const SLOW_MS = 5000;
 
 export interface FuzzCounts {
@@ -78,11 +78,12 @@ export class WalFuzz {
    */
   async run(seed: number, n: number): Promise<void> {
     const random = new Random(Math.imul(seed, 0x9e3779b1) ^ Math.imul(n + 1, 0x85ebca6b));
-    const begun = performance.now();
+    const begun = process.threadCpuUsage();
     this.counts.cases++;
     if (random.chance(0.4)) this.damagedRecord(random);
     else await this.damagedLog(random);
-    const took = performance.now() - begun;
+    const { user, system } = process.threadCpuUsage(begun);
+    const took = (user + system) / 1000;
     assert.ok(took < SLOW_MS, `took ${took.toFixed(0)} ms`);
   }
 

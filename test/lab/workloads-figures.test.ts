@@ -123,8 +123,9 @@ describe('the figures of a load', () => {
     total time:                          3.0000s
     total number of events:              10
          sum:                                 1200.68`;
+    const before = Date.now();
     const { startedAt, ...result } = sysbenchResult(report, { seconds: 3, seed: 7 });
-    assert.ok(Math.abs(Date.now() - 3000 - startedAt) < 1000);
+    assert.ok(startedAt >= before - 3000 && startedAt <= Date.now() - 3000);
     assert.deepEqual(result, {
       transactions: 10,
       latencyMs: 1200.68 / 10,

@@ -133,7 +133,8 @@ describe('a program that does not close what it has made', function () {
     await once(child, 'close');
     assert.deepEqual(said, { taken: 'BRANCH_EXISTS', aborted: 'INTERRUPTED' });
     const { branches } = new ClusterManager(shared.directory);
-    assert.ok(Date.now() - Date.parse((await branches.get('faked')).createdAt!) < 180_000);
+    // Not a time of the faked clock, which began in 1970.
+    assert.ok(Date.parse((await branches.get('faked')).createdAt!) >= performance.timeOrigin);
     await branches.delete('faked');
   });
 

@@ -14,9 +14,9 @@ const INTERVAL_MS = 500;
  * With three nodes a probe's turn comes within three rounds and fails after one. Then come the suspicion, one round
  * to spread it, and one of slack.
  */
-const DEATH_MS = (3 + 1 + suspicionRounds(3) + 2) * INTERVAL_MS;
-/** For a machine that is busy with other things. */
-const SLACK_MS = 3000;
+const DEATH_ROUNDS = 3 + 1 + suspicionRounds(3) + 2;
+/** For nodes that a busy machine holds up at different moments. */
+const SLACK_ROUNDS = 6;
 const IDS = ['n1', 'n2', 'n3'];
 
 describe('in gossip between storage nodes,', function () {
@@ -43,30 +43,38 @@ describe('in gossip between storage nodes,', function () {
     return found;
   }
 
-  /** Until all viewers have `id` in `state`; the milliseconds that it took and the states passed through. */
+  /** Returns a function that counts the rounds which all viewers have begun from now on. It is the tests' clock. */
+  async function countRounds(viewers: string[]): Promise<() => Promise<number>> {
+    const begun = await Promise.all(viewers.map(view));
+    for (const { intervalMs } of begun) assert.equal(intervalMs, INTERVAL_MS);
+    return async () =>
+      Math.min(...(await Promise.all(viewers.map(view))).map(({ rounds }, i) => rounds - begun[i]!.rounds));
+  }
+
+  /** Until all viewers have `id` in `state`; the rounds that it took and the states passed through. */
   async function until(
     viewers: string[],
     id: string,
     state: string,
-    limitMs: number,
-  ): Promise<{ ms: number; passed: Set<string> }> {
-    const begun = performance.now();
+    roundsMax: number,
+  ): Promise<{ rounds: number; passed: Set<string> }> {
+    const roundsSince = await countRounds(viewers);
     const passed = new Set<string>();
     for (;;) {
+      const rounds = await roundsSince();
       const seen = await Promise.all(viewers.map(async (viewer) => (await member(viewer, id)).state));
       for (const one of seen) passed.add(one);
-      const ms = performance.now() - begun;
-      if (seen.every((one) => one === state)) return { ms, passed };
+      if (seen.every((one) => one === state)) return { rounds, passed };
       assert.ok(
-        ms < limitMs,
-        `${id} is ${seen.join(', ')} to ${viewers.join(', ')} after ${Math.round(ms)} ms, not ${state}`,
+        rounds <= roundsMax,
+        `${id} is ${seen.join(', ')} to ${viewers.join(', ')} after ${rounds} rounds, not ${state}`,
       );
       await new Promise((resolve) => setTimeout(resolve, 25));
     }
   }
 
   async function allAlive(): Promise<void> {
-    for (const id of IDS) await until(IDS, id, 'alive', 10_000);
+    for (const id of IDS) await until(IDS, id, 'alive', 20);
   }
 
   it('all nodes learn of each other, with the positions that each reports', async () => {
@@ -74,35 +82,34 @@ describe('in gossip between storage nodes,', function () {
     const status = await clients.get('n2')!.status();
     for (const viewer of IDS) {
       // A member is known before it has said anything of itself.
-      const begun = performance.now();
-      while ((await member(viewer, 'n2')).scl !== status.scl) {
-        assert.ok(performance.now() - begun < 10_000, `no news of n2 at ${viewer}`);
+      const roundsSince = await countRounds([viewer, 'n2']);
+      let known = await member(viewer, 'n2');
+      while (known.scl !== status.scl || !(known.newsAgeMs! < 5 * INTERVAL_MS)) {
+        assert.ok((await roundsSince()) <= 20, `no recent news of n2 at ${viewer}`);
         await new Promise((resolve) => setTimeout(resolve, 25));
+        known = await member(viewer, 'n2');
       }
-      const { epoch, scl, commitLsn, appliedLsn, gcLsn, address, newsAgeMs, load } = await member(
-        viewer,
-        'n2',
-      );
+      const { epoch, scl, commitLsn, appliedLsn, gcLsn, address, load } = known;
       assert.deepEqual(
         [scl, commitLsn, appliedLsn, gcLsn, epoch],
         [status.scl, status.commitLsn, status.appliedLsn, status.gcLsn, status.history.at(-1)?.epoch],
       );
       assert.equal(address, `127.0.0.1:${volume.node('n2').endpoint.port}`);
-      assert.ok(newsAgeMs! < 5 * INTERVAL_MS && load >= 0 && load <= 1000, `${newsAgeMs} ms, load ${load}`);
+      assert.ok(load >= 0 && load <= 1000, `load ${load}`);
     }
   });
 
   it('a killed node (kill -9) is suspect, then dead within the bound; restarted it is alive under a higher incarnation', async () => {
     const before = await member('n1', 'n3');
     await volume.kill('n3', 'SIGKILL');
-    const { ms, passed } = await until(['n1', 'n2'], 'n3', 'dead', DEATH_MS + SLACK_MS);
+    const { rounds, passed } = await until(['n1', 'n2'], 'n3', 'dead', DEATH_ROUNDS + SLACK_ROUNDS);
     assert.ok(passed.has('suspect'), [...passed].join());
     assert.equal((await member('n2', 'n3')).incarnation, before.incarnation);
-    console.log(`      dead to both after ${Math.round(ms)} ms of ${DEATH_MS}`);
+    console.log(`      dead to both after ${rounds} rounds of ${DEATH_ROUNDS}`);
     await start('n3');
-    const back = await until(['n1', 'n2'], 'n3', 'alive', 4 * INTERVAL_MS + SLACK_MS);
+    const back = await until(['n1', 'n2'], 'n3', 'alive', 4 + SLACK_ROUNDS);
     assert.ok((await member('n1', 'n3')).incarnation > before.incarnation);
-    console.log(`      alive to both ${Math.round(back.ms)} ms after its start`);
+    console.log(`      alive to both ${back.rounds} rounds after its start`);
     await allAlive();
   });
 
@@ -113,14 +120,14 @@ describe('in gossip between storage nodes,', function () {
     const begun = performance.now();
     process.kill('SIGSTOP');
     try {
-      await until(['n1', 'n3'], 'n2', 'dead', DEATH_MS + SLACK_MS);
+      await until(['n1', 'n3'], 'n2', 'dead', DEATH_ROUNDS + SLACK_ROUNDS);
       await new Promise((resolve) => setTimeout(resolve, 10_000 - (performance.now() - begun)));
     } finally {
       process.kill('SIGCONT');
     }
     clients.set('n2', await volume.client('n2')); // the silence may have cost the connection
-    const { ms } = await until(['n1', 'n3'], 'n2', 'alive', 4 * INTERVAL_MS + SLACK_MS);
-    console.log(`      alive to both ${Math.round(ms)} ms after SIGCONT`);
+    const { rounds } = await until(['n1', 'n3'], 'n2', 'alive', 4 + SLACK_ROUNDS);
+    console.log(`      alive to both ${rounds} rounds after SIGCONT`);
     const after = await member('n1', 'n2');
     assert.ok(after.incarnation > before.incarnation);
     await allAlive();
@@ -130,9 +137,9 @@ describe('in gossip between storage nodes,', function () {
 
   it('a node that stops cleanly has left, and is never suspected', async () => {
     await volume.kill('n3', 'SIGTERM');
-    await until(['n1', 'n2'], 'n3', 'left', 3 * INTERVAL_MS);
+    await until(['n1', 'n2'], 'n3', 'left', 3);
     await new Promise((resolve) => setTimeout(resolve, 4 * INTERVAL_MS));
-    const { passed } = await until(['n1', 'n2'], 'n3', 'left', INTERVAL_MS);
+    const { passed } = await until(['n1', 'n2'], 'n3', 'left', 1);
     assert.deepEqual([...passed], ['left']);
     await start('n3');
     await allAlive();

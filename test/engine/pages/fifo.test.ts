@@ -17,12 +17,23 @@ describe('Fifo', () => {
     assert.equal(line.length, 0);
   });
 
-  it('takes no longer for an entry among a million than among a few', () => {
+  it('reads only a few slots for each entry, however many are waiting', () => {
+    const entries = 100_000;
     const line = new Fifo<number>();
-    for (let i = 0; i < 1_000_000; i++) line.push(i);
-    const begun = performance.now();
-    for (let i = 0; i < 1_000_000; i++) line.shift();
-    // Moving up a million entries for each would take minutes.
-    assert.ok(performance.now() - begun < 5000);
+    for (let i = 0; i < entries; i++) line.push(i);
+    let slots = line['waiting'];
+    let reads = 0;
+    const get = (array: typeof slots, key: string | symbol): unknown => {
+      if (/^\d/.test(String(key))) reads++;
+      return Reflect.get(array, key);
+    };
+    Object.defineProperty(line, 'waiting', {
+      get: () => new Proxy(slots, { get }),
+      set: (next: typeof slots) => (slots = next),
+    });
+    for (let i = 0; i < entries; i++) {
+      assert.equal(line.shift(), i);
+      assert.ok(reads > i && reads <= 3 * entries, `${reads} reads for ${i + 1} entries`);
+    }
   });
 });
