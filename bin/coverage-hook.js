@@ -50,7 +50,10 @@ export function threadSource(_bundleName, besideUrl) {
   return `import(${JSON.stringify(new URL('main.js', besideUrl).href)})`;
 }
 
-const REPLACED = [new URL('with-code.js', import.meta.url).href, `${DIST}src/storage/volume/thread-source.js`];
+const REPLACED = [
+  new URL('with-code.js', import.meta.url).href,
+  `${DIST}src/storage/volume/thread-source.js`,
+];
 
 registerHooks({
   load(url, context, next) {

@@ -80,7 +80,8 @@ async function report(merged) {
   mkdirSync(tempDirectory, { recursive: true });
   writeFileSync(path.join(tempDirectory, 'merged.json'), JSON.stringify(merged));
   // A file with nothing but types is never loaded.
-  const hasCode = (file) => !/^(\/\*[^]*?\*\/|\/\/.*|\s)*export \{\};\s*\/\/#.*\s*$/.test(readFileSync(file, 'utf8'));
+  const hasCode = (file) =>
+    !/^(\/\*[^]*?\*\/|\/\/.*|\s)*export \{\};\s*\/\/#.*\s*$/.test(readFileSync(file, 'utf8'));
   await Report({
     tempDirectory,
     reportsDirectory: REPORT,

@@ -1,5 +1,4 @@
 // A storage node that is told to stop while it makes a base backup does not wait for what no longer comes.
-import assert from 'node:assert/strict';
 import { setImmediate as turn } from 'node:timers/promises';
 import { TAIL } from '../../src/archive/format/names.js';
 import { prepareVolume, VolumeStore } from '../../src/archive/format/volume.js';
