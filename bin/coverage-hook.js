@@ -33,8 +33,8 @@ function commandGetters() {
   return Object.fromEntries(ids.map((id) => [id, getterOf(`./commands/${id.replaceAll(':', '/')}.js`)]));
 }
 
-/** Node.js writes the counts only at an orderly exit. This way, a process that is killed loses at most a second. */
-const keepCounting = () => setInterval(takeCoverage, 1000).unref();
+/** Node.js writes the counts only at an orderly exit. This way, a process that is killed loses only its last moments. */
+const keepCounting = () => setInterval(takeCoverage, isMainThread ? 1000 : 3000).unref();
 
 export function requireWithCode(bundle) {
   if (!require.cache[bundle]) {
@@ -55,11 +55,18 @@ const REPLACED = [
   `${DIST}src/storage/volume/thread-source.js`,
 ];
 
+const isCompiled = (url = '') => url.startsWith(`${DIST}src/`) || url.startsWith(`${DIST}commands/`);
+
 registerHooks({
+  // A daemon has thousands of these imports, and Node.js would ask the file system about each.
+  resolve(specifier, context, next) {
+    if (!/^\..*\.js$/.test(specifier) || !isCompiled(context.parentURL)) return next(specifier, context);
+    return { url: new URL(specifier, context.parentURL).href, format: 'module', shortCircuit: true };
+  },
   load(url, context, next) {
     const given = (source) => ({ format: 'module', source, shortCircuit: true });
     if (REPLACED.includes(url)) return given(`export * from ${JSON.stringify(import.meta.url)};`);
-    if (!url.startsWith(`${DIST}src/`) && !url.startsWith(`${DIST}commands/`)) return next(url, context);
+    if (!isCompiled(url)) return next(url, context);
     // Node.js would write each source map again with each set of counts.
     return given(readFileSync(new URL(url), 'utf8').replace(/^\/\/# sourceMappingURL=.*$/m, ''));
   },

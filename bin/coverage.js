@@ -105,7 +105,7 @@ function summarize() {
   for (const directories of [...CORE.map((one) => [one]), CORE]) {
     const own = summary.filter(([file]) => directories.some((one) => file.startsWith(`${one}/`)));
     const figures = ['lines', 'functions', 'branches'].map((kind) => {
-      const sum = (field) => Math.sumPrecise(own.map(([, figures]) => figures[kind][field]));
+      const sum = (field) => own.reduce((total, [, figures]) => total + figures[kind][field], 0);
       return `${((100 * sum('covered')) / sum('total')).toFixed(1)}% of ${sum('total')} ${kind}`;
     });
     console.log(`${(directories === CORE ? 'the core' : directories[0]).padEnd(13)}${figures.join(', ')}`);

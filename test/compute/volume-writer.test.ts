@@ -112,6 +112,10 @@ describe('VolumeWriter', () => {
   });
 
   it('sends WAL that came while a node started the epoch without waiting for a heartbeat', async () => {
+    // On a busy machine, these timers would send empty appends meanwhile.
+    writer['stopHeartbeat']();
+    writer['commitNotifier'].withinMs = 3_600_000;
+    const earlier = node('3').appends.length;
     links.down('3');
     append(0, 4000);
     await settle();
@@ -123,7 +127,9 @@ describe('VolumeWriter', () => {
     await settle();
     assert.ok(hasAll(node('3')));
     assert.ok(
-      node('3').appends.every((a) => a.bytes.length > 0),
+      node('3')
+        .appends.slice(earlier)
+        .every((a) => a.bytes.length > 0),
       'no heartbeat was needed',
     );
   });

@@ -96,7 +96,7 @@ describe('e2e: a slow storage node', function () {
     for (const [i, part] of shares.entries())
       assert.ok(part > 0.03, `node ${i + 1} had ${part} of the reads`);
     slow = String(shares.indexOf(Math.max(...shares)) + 1);
-    const hedges = async (): Promise<number> => Math.sumPrecise(Object.values(await reads('hedges')));
+    const hedges = async (): Promise<number> => Object.values(await reads('hedges')).reduce((a, b) => a + b);
     const hedgedBefore = await hedges();
     freeze(cluster.storagePid(slow)!);
     const stopped = await read(READS);
