@@ -34,7 +34,7 @@ function commandGetters() {
 }
 
 /** Node.js writes the counts only at an orderly exit. This way, a process that is killed loses only its last moments. */
-const keepCounting = () => setInterval(takeCoverage, isMainThread ? 1000 : 3000).unref();
+const keepCounting = () => setInterval(() => takeCoverage(), isMainThread ? 1000 : 3000).unref();
 
 export function requireWithCode(bundle) {
   if (!require.cache[bundle]) {

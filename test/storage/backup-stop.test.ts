@@ -1,4 +1,5 @@
 // A storage node that is told to stop while it makes a base backup does not wait for what no longer comes.
+import assert from 'node:assert/strict';
 import { setImmediate as turn } from 'node:timers/promises';
 import { TAIL } from '../../src/archive/format/names.js';
 import { prepareVolume, VolumeStore } from '../../src/archive/format/volume.js';
@@ -82,7 +83,9 @@ describe('the stop of a storage node during a base backup', function () {
     await prepareVolume(openStore(settings.place!), facts, { encrypt: false, passphrase: null });
     await tool.configureBackup({ ...settings });
     await isOver;
-    await stopped; // the base backup would wait ten minutes for its WAL, and so outlast this test
+    const begun = performance.now();
+    await stopped;
+    assert.ok(performance.now() - begun < 10_000);
     writer.close();
     tool.close();
   });

@@ -29,7 +29,9 @@ describe('Fifo', () => {
     };
     Object.defineProperty(line, 'waiting', {
       get: () => new Proxy(slots, { get }),
-      set: (next: typeof slots) => (slots = next),
+      set(next: typeof slots) {
+        slots = next;
+      },
     });
     for (let i = 0; i < entries; i++) {
       assert.equal(line.shift(), i);
