@@ -314,7 +314,7 @@ export interface HistoryWindow {
   readonly bytes: number;
 }
 
-/** The window of a volume that is given up, so that garbage collection removes all that no branch shares. */
+/** The window of a volume that is emptied, so that garbage collection removes all that no branch shares. */
 export const NO_HISTORY = { timeMs: 1, bytes: 1 } as const;
 
 export function keepsNoHistory({ version, timeMs, bytes }: HistoryWindow): boolean {

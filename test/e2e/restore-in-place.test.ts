@@ -16,7 +16,7 @@ import { parseLsn } from '../../src/engine/lsn.js';
 import { parseMoment } from '../../src/engine/moment.js';
 import { Gateway } from '../../src/gateway/gateway.js';
 import {
-  giveUpKept,
+  deleteKept,
   keptStates,
   restoreInPlace,
   type RestoredInPlace,
@@ -210,7 +210,7 @@ describe('restore in place', function () {
   it('lets a kept state be given up while main shares its pages, and these stay', async () => {
     const { root } = cluster.layout;
     const directory = directoryOf(root, readRegistry(root).get(kept));
-    await giveUpKept(root, kept);
+    await deleteKept(root, kept);
     assert.deepEqual(keptStates(root), []);
     await assert.rejects(restore(kept), { code: 'RESTORE_UNKNOWN' });
     const nodes = new NodeClients(directory);
@@ -241,7 +241,7 @@ describe('restore in place', function () {
     const isThere = (): boolean => readRegistry(root).stored.some((one) => one.volumeId === volumeId);
     const from = { name: kept, moment: null };
     await createBranch({ root, name: 'look', from, expiresAt: null, progress: () => undefined });
-    await giveUpKept(root, kept);
+    await deleteKept(root, kept);
     assert.ok(isThere());
     const query = ['psql', 'postgres', '--branch', 'look', '-Atc', 'select v from orders order by id'];
     const { stdout, stderr } = await aurora(query, { env: { AURORA_HOME: root } });

@@ -152,10 +152,10 @@ export class SimNode {
   }
 
   /** A node that has fallen behind its peers' oldest WAL gives its WAL up on its own. */
-  giveUp(): void {
+  becomeLearner(): void {
     if (!this.up || this.busy || !this.isVoter) return;
     this.lost = this.undecided = true;
-    this.persist(this.acceptor.giveUp(), () => {
+    this.persist(this.acceptor.becomeLearner(), () => {
       this.rebuilding = true;
       this.undecided = false;
       this.tick();

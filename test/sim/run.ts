@@ -285,7 +285,7 @@ class Run {
     if (this.wipesLeft === 0 || !inUse.every((configuration) => this.mayLose(configuration, node))) return;
     this.wipesLeft--;
     if (this.world.chance(0.2)) {
-      node.giveUp();
+      node.becomeLearner();
       return;
     }
     node.crash();

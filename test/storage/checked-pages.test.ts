@@ -44,7 +44,7 @@ async function copied(holders: (string | null)[], givenUp: number[] = []): Promi
   const sources: Sources = {
     holdersOf: () =>
       holders.map((_, i) => ({ id: String(i), isSound: true, appliedLsn: AT, keptFrom: new Map() })),
-    isGivenUp: ({ id }) => givenUp.includes(Number(id)),
+    isLost: ({ id }) => givenUp.includes(Number(id)),
     ask: ({ id }, request) => request(clientOf(holders[Number(id)]!)),
   };
   const letters = [...'0000'];

@@ -1,4 +1,4 @@
-/** The lines of `aurora status` about disks that are full, and history that was given up for space. */
+/** The lines of `aurora status` about disks that are full, and history that was trimmed for space. */
 import chalk from 'chalk';
 import type { FullDisk } from '../../cluster/status/full-disks.js';
 import type { ClusterReport } from '../../cluster/status/status.js';

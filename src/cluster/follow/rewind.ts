@@ -41,7 +41,7 @@ export async function rewindMain(
   const own = timelineOf(state, files);
   const fork = forkBetween(own, theirs);
   if (mode === 'following' && (fork === null || fork >= end)) return null;
-  // Otherwise the wrong cluster would give up its transactions.
+  // Otherwise the wrong cluster would lose its transactions.
   if (fork === null || (mode === 'primary' && theirs.id < own.id))
     throw new DbError(
       'FOLLOW_DIVERGED',

@@ -274,7 +274,7 @@ export class ClusterManager {
 
   /** Throws RESTORE_UNKNOWN. */
   async deleteKeptState(name: string, { warn }: Pick<OperationOptions, 'warn'> = {}): Promise<void> {
-    await (await import('../restore/in-place.js')).giveUpKept(this.root, name, warn);
+    await (await import('../restore/in-place.js')).deleteKept(this.root, name, warn);
   }
 
   /** Lists which volume was main from when to when, and why. */

@@ -154,7 +154,7 @@ export function isName(root: string, text: string): boolean {
  * Permanently deletes the state that is kept under this name. Throws RESTORE_UNKNOWN, and what deleteBranch
  * throws.
  */
-export async function giveUpKept(
+export async function deleteKept(
   root: string,
   name: string,
   warn: (line: string) => void = () => undefined,

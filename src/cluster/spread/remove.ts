@@ -92,11 +92,11 @@ async function remove(session: Session, removal: Removal, history: HistoryLoss):
         hint: 'Run the same command again if it is still to be removed.',
       });
     });
-  const isGivenUp = isForced && (await staysDead(session, first, id));
-  if (!isGivenUp && (!isForced || first.statuses.has(id))) assertMayDrain(first, id);
+  const isLost = isForced && (await staysDead(session, first, id));
+  if (!isLost && (!isForced || first.statuses.has(id))) assertMayDrain(first, id);
   await removeUnfinishedBranches(session);
   await history.warn(id, first.placement.draining);
-  if (isGivenUp) return leave(session, removal, () => undefined);
+  if (isLost) return leave(session, removal, () => undefined);
   const placement = await markDraining(session, id, assertMayLeave);
   try {
     // Another command may have begun to remove the other node that has the history.

@@ -107,7 +107,7 @@ export class LogFiles {
   }
 
   /** Ends the newest file where its known frames end: the next write starts a new one. */
-  giveUp(): void {
+  endFile(): void {
     this.mustRoll = true;
   }
 
@@ -152,7 +152,7 @@ export class LogFiles {
     const missing = known.filter((sequence) => !present.has(fileName(sequence)));
     // A write to the newest may be in progress, so the next call returns that one again.
     for (const sequence of missing)
-      if (sequence === this.sequence) this.giveUp();
+      if (sequence === this.sequence) this.endFile();
       else this.lost.add(sequence);
     return missing;
   }

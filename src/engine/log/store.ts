@@ -328,7 +328,7 @@ export class LogStore {
    */
   returned(isClean: boolean): void {
     this.isGranted = false;
-    if (!isClean) this.files.giveUp();
+    if (!isClean) this.files.endFile();
   }
 
   /**

@@ -346,7 +346,7 @@ export class Acceptor {
    * Turns this node into a learner, as if it had lost its disk. Used when its WAL ends before its peers' WAL
    * begins. Persist the returned record first.
    */
-  giveUp(): IdentityRecord {
+  becomeLearner(): IdentityRecord {
     this.learnerReason = 'amnesia';
     return this.identity;
   }

@@ -1,6 +1,6 @@
 /**
  * Runs the statements of an HTTP request, and writes their results as JSON. Each row becomes text as it
- * arrives, so a result takes about its own size in memory, and is given up as soon as it is too large.
+ * arrives, so a result takes about its own size in memory, and is refused as soon as it is too large.
  */
 import type pg from 'pg';
 import type { Refusal } from '../../pgwire/startup.js';
@@ -54,7 +54,7 @@ class Execution {
   private endedBy: number | null = null;
   /** The present statement returns rows in a transaction block, so it commits nothing. */
   private cannotCommit = false;
-  private isGivenUp = false;
+  private isRefused = false;
 
   constructor(
     private readonly session: ServerSession,
@@ -69,7 +69,7 @@ class Execution {
       this.noticeBytes += length;
       this.add('');
     });
-    session.client.connection.on('copyOutResponse', () => this.giveUp(NO_COPY, true));
+    session.client.connection.on('copyOutResponse', () => this.refuse(NO_COPY, true));
   }
 
   async run(): Promise<Buffer> {
@@ -86,7 +86,7 @@ class Execution {
       }
       if (isBatch) this.add(']}');
       if (begin !== null && session.isInTransaction) await session.client.query('commit');
-      if (this.isGivenUp) throw new Error('the session has ended');
+      if (this.isRefused) throw new Error('the session has ended');
       return this.output.whole();
     } catch (cause) {
       const err = this.withinLimit(session.explain(cause));
@@ -100,19 +100,19 @@ class Execution {
 
   private add(text: string): void {
     this.unparsed = 0;
-    if (this.isGivenUp) return;
+    if (this.isRefused) return;
     this.output.add(text);
     this.fits();
   }
 
   private fits(): boolean {
     const refusal = this.memory.hold(this.output.bytes + this.noticeBytes + this.unparsed);
-    if (refusal) this.giveUp(refusal, this.cannotCommit);
+    if (refusal) this.refuse(refusal, this.cannotCommit);
     return refusal === null;
   }
 
-  private giveUp(refusal: Refusal, isRolledBack: boolean): void {
-    this.isGivenUp = true;
+  private refuse(refusal: Refusal, isRolledBack: boolean): void {
+    this.isRefused = true;
     const outcome = this.endedBy !== null ? '' : `${isRolledBack ? ROLLED_BACK : UNKNOWN_OUTCOME} `;
     void this.session.leave(refused({ ...refusal, hint: outcome + refusal.hint }));
   }
@@ -172,7 +172,7 @@ class Execution {
           else {
             this.add(separator);
             for (const piece of rowPieces(row.fields, form)) {
-              if (this.isGivenUp) break;
+              if (this.isRefused) break;
               this.add(piece);
             }
           }

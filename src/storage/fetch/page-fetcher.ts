@@ -75,7 +75,7 @@ export class PageFetcher implements Fetcher {
   }
 
   /** Does without a part that is lost, if no branch can read its pages any more. Returns whether it has. */
-  async giveUp(part: BackupPart, askBranch: AskBranch): Promise<boolean> {
+  async doWithout(part: BackupPart, askBranch: AskBranch): Promise<boolean> {
     const { pages, parts } = this;
     const { unfetched } = pages.parts;
     const { forks, all } = await (await parts.object(part.object)).ofPack(part.pack);

@@ -35,8 +35,8 @@ export class Replay {
   reached = false;
   /** The end of the last record that `isMarked` has accepted. */
   lastMarkedLsn = INVALID_LSN;
-  /** The replay has ended where the volume was given up. */
-  private isGivenUp = false;
+  /** The replay has ended where the volume was emptied. */
+  private isEmptied = false;
   private isAfterShutdown: boolean;
   /** Stands for all stores where only the common part matters. */
   private readonly store: PageStore;
@@ -86,11 +86,11 @@ export class Replay {
     for await (const bytes of log.replay(decoder.pushedLsn, end)) {
       decoder.push(bytes);
       await this.records();
-      if (this.reached || this.isGivenUp) break;
+      if (this.reached || this.isEmptied) break;
     }
     if (target.kind === 'lsn' && target.lsn > log.end)
       throw new DbError('BACKUP_TOO_NEW', `the archived WAL ends at ${formatLsn(log.end)}`);
-    if (target.kind === 'latest' || (target.kind === 'lsn' && !this.isGivenUp)) this.reached = true;
+    if (target.kind === 'latest' || (target.kind === 'lsn' && !this.isEmptied)) this.reached = true;
   }
 
   /** Makes the WAL that begins a timeline after the last record, as at the end of PostgreSQL's recovery. */
@@ -152,8 +152,8 @@ export class Replay {
       }
       // Up to release 0.5, a kept state was emptied while its WAL was still archived. PostgreSQL writes such a record
       // too, when it moves a database, but only after a commit.
-      this.isGivenUp = this.isAfterShutdown && isBareDatabaseDrop(rec);
-      if (this.isGivenUp) break;
+      this.isEmptied = this.isAfterShutdown && isBareDatabaseDrop(rec);
+      if (this.isEmptied) break;
       this.isAfterShutdown = rec.rmid === Rmgr.XLOG && (rec.info & 0xf0) === XLOG_CHECKPOINT_SHUTDOWN;
       if (copiesDatabase(rec)) {
         this.ingest(batch);

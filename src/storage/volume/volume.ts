@@ -241,7 +241,7 @@ export class Volume {
         onCut: (at) => this.ingest.cut(at),
         onGap: () => this.catchUp.gap(),
         isFull: this.isFull,
-        isFreeingSpace: () => node.placement.current?.adding !== undefined || this.isGivenUp,
+        isFreeingSpace: () => node.placement.current?.adding !== undefined || this.isEmptied,
         onWrite: (bytes) => disk.countWrite(bytes),
         onWriteFailed: (err) => {
           if (isDiskFull(err)) disk.refused(err as Error);
@@ -504,7 +504,7 @@ export class Volume {
     return this.sessions.haveClients || this.needsPeers || isSource || this.isFetching || isArchiving;
   }
 
-  private get isGivenUp(): boolean {
+  private get isEmptied(): boolean {
     return keepsNoHistory(this.history.window.current);
   }
 
@@ -644,8 +644,8 @@ export class Volume {
     const { readableLsn } = this.stores.acceptor;
     const { appliedLsn, formerLsn } = this.pages;
     // The WAL of a full disk no longer grows, and a node that takes over groups copies them as of its end.
-    // A volume that is given up frees its pages by the records at that end.
-    const needsEnd = this.node.placement.current !== null || this.isGivenUp;
+    // A volume that is emptied frees its pages by the records at that end.
+    const needsEnd = this.node.placement.current !== null || this.isEmptied;
     if (!this.node.disk.full || (needsEnd && readableLsn - appliedLsn <= FULL_INGEST_BYTES))
       return readableLsn;
     // A full disk should not spend its last space on more pages, which can be rebuilt from the WAL at any time. Those

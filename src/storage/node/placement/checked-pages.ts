@@ -11,7 +11,7 @@ import type { FillStep } from '../../../engine/pages/upkeep/fill.js';
 import { imageCrc, runText, type RunDigest, type ScrubRun } from '../../../engine/pages/upkeep/scrub.js';
 import { isOutage, type FillSources, type Source } from './fill-sources.js';
 
-export type Sources = Pick<FillSources, 'holdersOf' | 'isGivenUp' | 'ask'>;
+export type Sources = Pick<FillSources, 'holdersOf' | 'isLost' | 'ask'>;
 
 /** Is told of each page that a majority has contradicted. */
 export type OnWrongPage = (page: string, nodeId: string) => void;
@@ -34,7 +34,7 @@ export async function fetchChecked(
   const holders = sources.holdersOf(step.group, step.lsn);
   const failures: unknown[] = [];
   for (const source of holders) {
-    const others = holders.filter((other) => other !== source && !sources.isGivenUp(other));
+    const others = holders.filter((other) => other !== source && !sources.isLost(other));
     // Most pages of a branch are shared, and need no check.
     const early = others[0] && !isShared(known) ? opinionOf(sources, others[0], step) : null;
     let images: BaseImage[];

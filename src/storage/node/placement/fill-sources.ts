@@ -94,7 +94,7 @@ export class FillSources {
   }
 
   /** Whether the holder has failed to answer for so long that the fill no longer waits for it. */
-  isGivenUp({ id }: Source): boolean {
+  isLost({ id }: Source): boolean {
     return (this.outageMs(id) ?? 0) >= PATIENCE_MS;
   }
 

@@ -60,7 +60,7 @@ export class BackupService {
   private lastPeers: readonly string[] = [];
   private lastMark: CompleteMark | null = null;
   /** Where the archive ended when the loss of the WAL after it was last logged. */
-  private givenUpAt: number | null = null;
+  private lossLoggedAt: number | null = null;
   /** Failures, without the failed base backups of the current run, which counts those itself. */
   private failed = 0;
   private readonly stopping = new AbortController();
@@ -177,8 +177,8 @@ export class BackupService {
     const kept = lsn(
       Math.max(needed, Math.floor(durableEnd - Math.min(settings.maxLagBytes ?? Infinity, spaceBytes))),
     );
-    if (kept > Math.max(this.archived ?? 0, needed, startLsn) && this.givenUpAt !== needed) {
-      this.givenUpAt = needed;
+    if (kept > Math.max(this.archived ?? 0, needed, startLsn) && this.lossLoggedAt !== needed) {
+      this.lossLoggedAt = needed;
       this.logger.error(
         { code: 'BACKUP_LOG_GONE', from: formatLsn(lsn(needed)), to: formatLsn(kept) },
         `backup: WAL that is not archived is no longer kept, because ${short ? 'the disk is nearly full' : 'it exceeds --max-lag'}; the backups will have a gap`,

@@ -375,7 +375,7 @@ export class GcService {
   private async collect(): Promise<void> {
     const { pages } = this.parts;
     if (this.parts.isShort()) this.endPointInTime();
-    // The computes of a volume that is given up will not come back.
+    // The computes of a volume that is emptied will not come back.
     if (keepsNoHistory(this.parts.window.current)) this.leases.stopWaiting();
     this.starts.raise(this.target(true));
     // A store that a full disk has stopped works again only when there is space, and removing WAL needs none.
@@ -418,7 +418,7 @@ export class GcService {
     const { pages } = this.parts;
     const ahead = pages.horizon - this.begun.horizon;
     const waited = this.parts.now() - this.begun.atMs >= this.config.passMs;
-    // A volume that is given up gets no more WAL, which would make a pass due.
+    // A volume that is emptied gets no more WAL, which would make a pass due.
     if (ahead > 0 && keepsNoHistory(this.parts.window.current)) return true;
     if (this.isUrgent && ahead > 0 && (ahead >= URGENT.passBytes || pages.isDiskFull())) return true;
     return ahead > 0 && (ahead >= this.config.passBytes || waited);

@@ -42,7 +42,7 @@ export interface LogServiceHooks {
   onGap(): void;
   /** Whether the disk is full, so that nothing can be appended. */
   isFull(): boolean;
-  /** Whether a commit is due that frees space: a node is being added to a spread cluster, or the volume given up. */
+  /** Whether a commit is due that frees space: a node is being added to a spread cluster, or the volume is being emptied. */
   isFreeingSpace?(): boolean;
   /** Called before bytes are written. */
   onWrite(bytes: number): void;
@@ -67,7 +67,7 @@ const UNSYNCED_BYTES_MAX = 256 * 1024 * 1024;
 /**
  * A full disk may need a new member to get space back, and a writer must commit to admit one. So a full node takes this
  * much WAL from its reserve while a configuration is not settled or a node is being added: enough for the checkpoints
- * that begin epochs. The same goes for the records that drop the databases of a volume that is given up.
+ * that begin epochs. The same goes for the records that drop the databases of a volume that is emptied.
  */
 const SETTLING_BYTES = 64 * 1024;
 
@@ -205,8 +205,8 @@ export class LogService {
    * Makes this node a learner that has lost its WAL, to be rebuilt: it needs WAL that its peers no longer
    * keep.
    */
-  giveUp(): void {
-    this.save(this.acceptor.giveUp());
+  becomeLearner(): void {
+    this.save(this.acceptor.becomeLearner());
   }
 
   /** Makes this node a learner until its damaged WAL is repaired. */

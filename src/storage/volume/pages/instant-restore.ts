@@ -288,7 +288,7 @@ export class InstantRestore implements Fetcher {
     if (isFull()) throw new DbError('NODE_DISK_FULL', 'the disk of this node is full');
     const begunMs = performance.now();
     await this.fetcher.store(part).catch(async (err: unknown) => {
-      if (!isLoss(err) || !(await this.fetcher.giveUp(part, this.parts.askBranch))) throw err;
+      if (!isLoss(err) || !(await this.fetcher.doWithout(part, this.parts.askBranch))) throw err;
     });
     const restMs = this.rests.extraMs((performance.now() - begunMs) * REST_FACTOR);
     if (restMs > 0) await pause(restMs, signal);

@@ -144,7 +144,7 @@ export class Repairer {
       this.logger.error(
         `the peers no longer keep the WAL from ${where} on: this node discards its own state and is rebuilt`,
       );
-      logService.giveUp();
+      logService.becomeLearner();
     } else {
       this.logger.error(
         this.condition,
