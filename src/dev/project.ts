@@ -136,13 +136,18 @@ export async function withProject<T>(
 ): Promise<T> {
   const directory = await whileLocked(directoryOf('ids'), async () => claimDirectory(commonDir, say));
   const run = (): Promise<T> => work({ directory, commonDir });
-  return (isAlone ? whileAlone : whileShared)(directory, run).catch((err: unknown) => {
+  return (isAlone ? whileAlone : whileShared)(directory, run).catch(withStopHint(directory));
+}
+
+/** `directory`: the project's. The usual hint for daemons of another release is meant for a cluster's owner. */
+export const withStopHint =
+  (directory: string) =>
+  (err: unknown): never => {
     if (!isDbError(err, 'WIRE_VERSION') || readProject(directory)?.source) throw err;
     throw reworded(err, err.message, {
       hint: 'Another release has started these databases. Stop them, and try again: aurora dev stop',
     });
-  });
-}
+  };
 
 /** Runs `work` while no other command changes the project's record, or its records in Git. */
 export function withRecords<T>(

@@ -36,7 +36,7 @@ import { helperPrefix } from './names.js';
 import { settled } from './owners.js';
 import { databaseOf, parentOrDefault, type Ownership } from './ownership.js';
 import { deleteOwn, managerOf, startDatabase, withDatabase, type SourceOf } from './prepare.js';
-import { clusterOf, prefixOf, type Say } from './project.js';
+import { clusterOf, prefixOf, withStopHint, type Say } from './project.js';
 import { readClaims } from './records.js';
 import { isGone, States, type State } from './states.js';
 import { beginStep, KEPT_MS, stepsDirectory, type Step } from './steps.js';
@@ -110,7 +110,9 @@ export function withStates<T>(
   };
   const ready = onlyReads ? readyDatabase(checkout, choices) : null;
   return ready
-    ? work(ready, { project: ready.project, claims: settled(readClaims(ready.project)) })
+    ? work(ready, { project: ready.project, claims: settled(readClaims(ready.project)) }).catch(
+        withStopHint(ready.project.directory),
+      )
     : withDatabase(checkout, choices, say, work, sourceOf);
 }
 

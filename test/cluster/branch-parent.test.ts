@@ -81,6 +81,15 @@ describe('a branch that gets another volume', () => {
     assert.deepEqual([registry.find('staging'), ...parents(registry, 'child')], [undefined, 'main']);
   });
 
+  it('returns the children of a masked branch to its state, when main gets another volume again', () => {
+    create('plain', 'main');
+    registry.changeVolume('staging', { hasMask: true });
+    registry.replace('main', 'staging', { aside: 'unmasked', reason: 'restore' });
+    assert.deepEqual(parents(registry, 'child', 'plain'), ['main', 'main']);
+    registry.replace('main', 'first', { aside: 'masked', reason: 'undo-restore' });
+    assert.deepEqual(parents(registry, 'child', 'plain'), ['masked', 'main']);
+  });
+
   it('has a history that does not grow with resets', () => {
     for (const aside of ['1', '2', '3', '4']) {
       restore('child', 'staging', aside);

@@ -145,7 +145,7 @@ export async function resumeBranch(
 }
 
 /** Takes the branch's password from its previous state, and says who still has that state's data. */
-async function keep(context: Context, kept: Branch, { id, name }: Branch): Promise<void> {
+export async function keep(context: Context, kept: Branch, { id, name }: Branch): Promise<void> {
   const { root: home, progress } = context;
   progress(`the previous state is kept as branch "${kept.name}"`);
   const children = readRegistry(home).all.filter((one) => !isKept(one) && one.parentBranchId === id);

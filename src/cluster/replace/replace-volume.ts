@@ -16,7 +16,7 @@ import { syncBranches } from '../branches/registry/hosts.js';
 import { MAIN, readRegistry, type Branch } from '../branches/registry/registry.js';
 import { whileChanging, whileResetting } from '../directory/lock.js';
 import type { Context } from '../operation/context.js';
-import { completeBranchChange, resumeBranch } from './change-branch.js';
+import { completeBranchChange, keep, resumeBranch } from './change-branch.js';
 import { finishMainChange, finishMainSettings, resumeMain } from './change-main.js';
 import { Journal, type Replacement } from './journal.js';
 
@@ -93,7 +93,13 @@ async function finish(given: Context, journal: Journal): Promise<void> {
   const holder = holderOf(layout.root, entry);
   try {
     if (isMain) await resumeMain(context, entry);
-    else if (holder) await resumeBranch(context, holder, entry);
+    else if (holder) {
+      await resumeBranch(context, holder, entry);
+      // The exchange may have happened after all, if another host has replaced the volume again since.
+      const kept = readRegistry(layout.root).holderOf(entry.exchange?.formerId ?? '');
+      if (kept && kept.id !== holder.id && kept.password && kept.password.sealed === holder.password?.sealed)
+        await keep(context, kept, holder);
+    }
   } finally {
     // A server that cannot start must not hold up the replacement that leads away from it.
     await journal.record({ running: [], nodes: [], exchange: undefined });

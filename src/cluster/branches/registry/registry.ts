@@ -254,9 +254,23 @@ export class BranchRegistry {
     };
     this.put({ ...next, ...(isOwnHistory && { origin: 'own-history' }), branch: moved });
     this.put({ ...former, branch: kept });
-    for (const child of this.stored)
-      if (child.branch?.parentBranchId === ended.id)
-        this.changeBranch(child.volumeId, { parentBranchId: id });
+    const wasMasked = id === MAIN && this.ancestry(former).some(({ hasMask }) => hasMask);
+    for (const child of [this.main, ...this.all]) {
+      // The children of a masked branch that has become main must not get other data by a reset.
+      const staysMasked =
+        wasMasked &&
+        child.parentBranchId === MAIN &&
+        creationOf(child) < branch.history.at(-1)!.since &&
+        this.ancestry(child).some(({ volumeId }) => volumeId === former.volumeId);
+      if (child.parentBranchId === ended.id) this.changeBranch(child.volumeId, { parentBranchId: id });
+      else if (staysMasked && child.id !== MAIN)
+        this.changeBranch(child.volumeId, { parentBranchId: kept.id });
+    }
+  }
+
+  /** A volume and all its ancestors. */
+  private ancestry(volume: Volume | undefined): Volume[] {
+    return volume ? [volume, ...this.ancestry(this.entry(volume.parentId))] : [];
   }
 
   private put(entry: Entry): void {
