@@ -298,7 +298,7 @@ describe('the earlier states of aurora dev', function () {
     assert.equal(
       await last(
         'aurora dev undo',
-        'git branch -qD prices auto busy counts jobs more-jobs',
+        'git branch -qD prices auto busy counts jobs more-jobs triggers',
         'aurora dev prune',
         COUNT,
       ),
