@@ -1,7 +1,7 @@
 /** Finds the database of a checkout. Each `aurora dev` runs this, so it imports little and asks no daemon. */
 import { existsSync, readdirSync } from 'node:fs';
 import path from 'node:path';
-import { locateBranches, type LocatedBranch } from '../cluster/branches/list/located.js';
+import { locateBranch, locateBranches, type LocatedBranch } from '../cluster/branches/list/located.js';
 import { MAIN, type Branch } from '../cluster/branches/registry/registry.js';
 import { DEFAULT_DATABASE, urlsOf, type Connection, type Urls } from '../cluster/branches/url.js';
 import { offerInstallation } from '../cluster/directory/installation.js';
@@ -65,13 +65,13 @@ export function readyDatabase(checkout: Checkout, choices: Choices): Ready | nul
 
 /** `home`: the cluster's directory. */
 export function lookUp(home: string, key: string | null | undefined): Found | null {
-  return locateBranches(home).find((one) => one.key === key && one.entry.state === 'ready') ?? null;
+  return locateBranch(home, key ?? undefined);
 }
 
 /** Lists the branches whose names begin so, the newest first. So children come before their parents. */
 export function branchesOf(project: Project, prefix = prefixOf(project)): Found[] {
-  return locateBranches(clusterOf(project))
-    .filter(({ key, entry }) => key !== MAIN && entry.name.startsWith(prefix))
+  return locateBranches(clusterOf(project), prefix)
+    .filter(({ key }) => key !== MAIN)
     .sort((a, b) => b.entry.createdAt.localeCompare(a.entry.createdAt));
 }
 

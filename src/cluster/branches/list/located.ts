@@ -9,14 +9,21 @@ export interface LocatedBranch {
   readonly directory: string;
 }
 
-/** Main comes first. `home`: the cluster's directory. */
-export function locateBranches(home: string): LocatedBranch[] {
-  const { main, all } = readRegistry(home);
-  return [main, ...all].map((entry) => ({
-    key: entry.id,
-    entry,
-    directory: entry.id === MAIN ? home : directoryOf(home, entry),
-  }));
+/** Main, and the branches whose names begin with `prefix`. `home`: the cluster's directory. */
+export function locateBranches(home: string, prefix = ''): LocatedBranch[] {
+  const registry = readRegistry(home);
+  return [registry.main, ...registry.all.filter(({ name }) => name.startsWith(prefix))].map((entry) =>
+    located(home, entry),
+  );
+}
+
+export function locateBranch(home: string, id: string | undefined): LocatedBranch | null {
+  const entry = readRegistry(home).withId(id);
+  return entry?.state === 'ready' ? located(home, entry) : null;
+}
+
+function located(home: string, entry: Branch): LocatedBranch {
+  return { key: entry.id, entry, directory: entry.id === MAIN ? home : directoryOf(home, entry) };
 }
 
 /** Whether other branches share pages with this one. */

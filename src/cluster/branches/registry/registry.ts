@@ -1,5 +1,6 @@
 /** The registry of branches: which volume each has, and how they are related. */
 import { randomUUID } from 'node:crypto';
+import path from 'node:path';
 import { isDeepStrictEqual } from 'node:util';
 import type Database from 'better-sqlite3';
 import { DbError } from '../../../base/errors.js';
@@ -7,7 +8,7 @@ import { shellWord } from '../../../base/shell-word.js';
 import type { MainPeriod, MainReason } from '../../../engine/main-periods.js';
 import { UNRECORDED_MAJOR } from '../../../engine/majors.js';
 import { MAIN } from '../../../storage/branch-row.js';
-import { branchDirectory, clusterLayout } from '../../directory/layout.js';
+import { branchDirectory } from '../../directory/layout.js';
 import type {
   Branch,
   BranchRecord,
@@ -151,7 +152,7 @@ export class BranchRegistry {
   /** Names of the branches that share pages with a volume, also through volumes without a branch. */
   sharing(volumeId: string): string[] {
     const children = this.stored.filter(({ parentId }) => parentId === volumeId);
-    return children.flatMap((child) => child.branch?.name ?? this.sharing(child.volumeId));
+    return children.flatMap((child) => child.branch?.name ?? this.sharing(child.volumeId)).sort();
   }
 
   /** Neither a branch nor a child needs it. The first volume is always needed, because its members are the cluster's nodes. */
@@ -297,7 +298,7 @@ function periodOf({ volumeId, postgresMajor = UNRECORDED_MAJOR }: FirstVolume, s
 
 /** The directory of a volume on this host. Main's computes are in `home` instead. */
 export const directoryOf = (home: string, { volumeId }: Pick<Volume, 'volumeId'>): string =>
-  branchDirectory(clusterLayout(home), volumeId);
+  branchDirectory({ root: path.resolve(home) }, volumeId);
 
 /** When a branch was created, whatever volumes it has had since. */
 export const creationOf = ({ history }: BranchRecord): string => history[0]!.since;
