@@ -114,7 +114,7 @@ describe('a copied or moved cluster', function () {
   });
 
   it('gets the present format at its first start', () => {
-    assert.deepEqual(formats, [1, 11]);
+    assert.deepEqual(formats, [1, 12]);
   });
 
   it('keeps the ports of its clients when it was moved', async () => {

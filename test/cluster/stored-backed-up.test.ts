@@ -76,7 +76,7 @@ for (const { name, storedFormat, unlogged } of STORED)
         db.exec('update volume set format = 13');
         assert.match(
           (await aurora(['start', '-D', root])).stderr,
-          /has format 12, this release reads up to 11/,
+          /has format 13, this release reads up to 12/,
         );
         db.exec(`update volume set format = ${storedFormat}`);
       } finally {

@@ -55,7 +55,7 @@ describe('net: wire structs', () => {
     const frame = m.encodeFrame(m.Append, body, 99);
     assert.equal(
       frame.toString('hex'),
-      `04${'24'}0000${'00000000'}${'63000000'}0700000000000000${'0800000010000000'}${'0800000000000000'}${'6c6f67'}`,
+      `05${'24'}0000${'00000000'}${'63000000'}0700000000000000${'0800000010000000'}${'0800000000000000'}${'6c6f67'}`,
     );
     frame.writeUInt32LE(3, 4);
     const back = m.decodeFrame(frame);
