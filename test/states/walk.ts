@@ -111,7 +111,10 @@ export class StatesEpisode implements Episode {
       const isChanged = !operation.makesCopy && (branch === target || operation.isOfHost === true);
       const was = known.get(branch)!;
       // A sleeping branch is also subject to the column "sleep", unless the operation does more to it.
-      const columns = [...(isChanged ? [name] : []), ...(isAsleep && branch === target ? ['sleep'] : [])];
+      const sleeps = isAsleep && branch === target;
+      // Its PostgreSQL has shut down, so a reboot is no crash.
+      const column = sleeps && name === 'reboot' ? 'restart' : name;
+      const columns = [...(isChanged ? [column] : []), ...(sleeps ? ['sleep'] : [])];
       const after = await this.wake(branch);
       known.set(branch, await this.compare(after, columns, was, branch === target ? source : was));
     }
