@@ -7,7 +7,7 @@ import { execFile } from 'node:child_process';
 import { promises as fs } from 'node:fs';
 import path from 'node:path';
 import { promisify } from 'node:util';
-import { NEWER_MAJOR, testPostgres } from '../helpers/major.js';
+import { testPostgres } from '../helpers/major.js';
 import { formatLsn, lsn, type Lsn } from '../../src/engine/lsn.js';
 import { segmentFileName } from '../../src/engine/wal/segments.js';
 import { alterLog } from '../engine/redo/support/alter.js';
@@ -95,7 +95,7 @@ describe('aurora inspect wal --verify', function () {
   });
 
   it('without --verify, selects and prints what pg_waldump does', async () => {
-    const { bindir } = await testPostgres(NEWER_MAJOR);
+    const { bindir } = await testPostgres();
     const original = (args: string[]): Promise<{ stdout: string }> =>
       promisify(execFile)(path.join(bindir, 'pg_waldump'), args, { maxBuffer: 2 ** 28 });
     const [first, last] = [segmentAt(log.importLsn), segmentAt(lastLsn)];
