@@ -34,6 +34,12 @@ export interface Listed {
   readonly state: string;
 }
 
+interface AttemptOptions {
+  readonly started?: (child: ChildProcess) => void;
+  /** Variables for this command only. */
+  readonly env?: Readonly<Record<string, string>>;
+}
+
 export class Cluster {
   /** Set once it has data. */
   model!: Model;
@@ -65,14 +71,14 @@ export class Cluster {
     return sessionAt(this.port);
   }
 
-  async attempt(args: readonly string[], started?: (child: ChildProcess) => void): Promise<Outcome> {
+  async attempt(args: readonly string[], { started, env: more }: AttemptOptions = {}): Promise<Outcome> {
     const { program, env, note } = this.surroundings;
     const command = `aurora ${args.filter((arg) => arg !== '-c' && !/^(select|set|show) /.test(arg)).join(' ')}`;
     const begun = Date.now();
     let timer: NodeJS.Timeout | undefined;
     const result = await aurora(args, {
       program,
-      env: { ...env, ...this.disk?.environment, AURORA_HOME: this.root },
+      env: { ...env, ...more, ...this.disk?.environment, AURORA_HOME: this.root },
       started(child) {
         timer = setTimeout(() => child.kill('SIGKILL'), LIMIT_MS);
         started?.(child);

@@ -7,8 +7,10 @@ import { hash, Random } from '../chaos/random.js';
 import { PROGRAM } from '../commands/cli.js';
 import { NEW, OLD } from '../helpers/upgrade.js';
 import type { Episode, Plan, Trail } from '../soak/walker.js';
+import { Cluster } from './cluster.js';
 import { ZONES } from './everyday-steps.js';
 import { moveInto } from './move-steps.js';
+import { readThroughPool } from './pool.js';
 import { sweep } from './sweep.js';
 import { STEPS, THEMES, type StepName, type Theme } from './themes.js';
 import { load, migration, someWrites } from './workload.js';
@@ -25,7 +27,7 @@ function themeOf(seed: number): keyof typeof THEMES {
 }
 
 /** The caller's AURORA_POOL_SIZE applies to all episodes. */
-export const usesPool = (seed: number): boolean => seed % 3 !== 0 || 'AURORA_POOL_SIZE' in process.env;
+const usesPool = (seed: number): boolean => seed % 3 !== 0 || 'AURORA_POOL_SIZE' in process.env;
 
 const randomFor = ({ plan, steps }: Trail, purpose: string): Random =>
   new Random(hash(`${plan.seed} ${steps.length} ${purpose}`));
@@ -93,6 +95,10 @@ export class ModelEpisode implements Episode {
     await this.take('read everything', async () => {
       for (const cluster of world.clusters) await sweep(world, cluster);
     });
+    const { primary, setting } = world;
+    // Another release may have no counts.
+    if (setting.poolCheck && primary instanceof Cluster && !trail.plan.program)
+      await this.take('read through the pool', () => readThroughPool(primary, setting.poolCheck!));
     return `on ${themeOf(trail.plan.seed)}${usesPool(trail.plan.seed) ? '' : ', without the pool'}`;
   }
 

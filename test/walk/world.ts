@@ -260,7 +260,7 @@ export class World {
     this.disturb(`during the next command, ${mishap}`);
     const scene = { cluster, random: this.random, usualMs: usualMs.get(kind) ?? 2000 };
     return {
-      ...(await during(mishap, scene, (started) => cluster.attempt(args, started))),
+      ...(await during(mishap, scene, (started) => cluster.attempt(args, { started }))),
       isDisturbed: true,
     };
   }
