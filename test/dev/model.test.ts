@@ -108,6 +108,13 @@ class Walk {
     assert.deepEqual(rows, [[database.rows.join()]]);
   }
 
+  /** A temporary copy has the rows and takes a write, which the database itself does not get. */
+  async tryOnCopy(tree = this.trees[0]!): Promise<void> {
+    const line = sql(`update item set n = -n; ${ROWS}`, '--temporary');
+    const negated = this.databaseOf(tree).rows.map((n) => -n);
+    assert.equal(await this.run(tree.dir, line), negated.sort((a, b) => a - b).join());
+  }
+
   /** Stops the applications whose databases the model no longer has, or all of them. */
   async stopApplications(isEnd = false): Promise<void> {
     const used = isEnd ? [] : [...this.branches.values(), ...this.trees.map(({ own }) => own)];
@@ -252,6 +259,7 @@ describe('aurora dev under random moves', function () {
         await walk.write();
         await walk.write();
         await walk.undo();
+        await walk.tryOnCopy();
         await walk.lookEverywhere();
       } catch (cause) {
         throw new Error(`SEED=${SEED}: ${String(cause)}\n${walk.done.join('\n')}`, { cause });

@@ -14,7 +14,16 @@ import { ownRelease } from '../../src/base/package-root.js';
 import { aurora, processesWith, type CliResult } from '../commands/cli.js';
 import { THOROUGH, thorough } from '../helpers/thorough.js';
 import { missingLine, runTranscript } from './transcript.js';
-import { auroraOf, followPage, mainJob, ordinaryUser, releaseOf, ROOT, stopIfRunning } from './user.js';
+import {
+  auroraOf,
+  followPage,
+  followReadme,
+  mainJob,
+  ordinaryUser,
+  releaseOf,
+  ROOT,
+  stopIfRunning,
+} from './user.js';
 import { succeeded, useDirectory } from '../helpers/fixture.js';
 
 const run = promisify(execFile);
@@ -79,11 +88,7 @@ describe('installed by npm', function () {
 
   it("an ordinary user follows the README's transcript", async () => {
     const user = await ordinaryUser(temp.path('readme'), [bin, NODE_BIN, '/usr/bin', '/bin']);
-    // As the quick start leaves it. That builds the clone, so only versions.ts runs it.
-    await auroraOf(user, 'initdb', '-D', 'aurora-data', '-p', String(await freePort()));
-    await auroraOf(user, 'start', '-D', 'aurora-data');
-    await auroraOf({ ...user, env: { ...user.env, AURORA_HOME: 'aurora-data' } }, 'createdb', 'mydb');
-    await followPage(user, await fs.readFile(path.join(ROOT, 'README.md'), 'utf8'), 'aurora-data');
+    await followReadme(user);
   });
 
   it('an ordinary user follows the tutorial', async () => {

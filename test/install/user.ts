@@ -73,3 +73,11 @@ export async function followPage(user: Shell, page: string, dir: string, command
     await stopIfRunning(user, dir);
   }
 }
+
+/** Runs the README's transcript, on a cluster like that of the quick start. */
+export async function followReadme(user: Shell): Promise<void> {
+  await auroraOf(user, 'initdb', '-D', 'aurora-data', '-p', String(await freePort()));
+  await auroraOf(user, 'start', '-D', 'aurora-data');
+  await auroraOf({ ...user, env: { ...user.env, AURORA_HOME: 'aurora-data' } }, 'createdb', 'mydb');
+  await followPage(user, await fs.readFile(path.join(ROOT, 'README.md'), 'utf8'), 'aurora-data');
+}

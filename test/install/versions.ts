@@ -9,7 +9,7 @@ import { promises as fs } from 'node:fs';
 import path from 'node:path';
 import { promisify } from 'node:util';
 import { condaTool } from '../../src/postgres/machine.js';
-import { mainJob, ordinaryUser, releaseOf, ROOT } from './user.js';
+import { followReadme, mainJob, ordinaryUser, releaseOf, ROOT } from './user.js';
 import { tempDirectory } from '../helpers/fixture.js';
 
 const run = promisify(execFile);
@@ -120,6 +120,8 @@ async function check(pair: string, forms: readonly string[], dir: string): Promi
     assert.equal((await releaseOf(user)).split('+')[1], commit.slice(0, 8));
     // The quick start has run a cluster already.
     if (form !== 'clone') await mainJob(user, 1);
+    if (form === 'global')
+      await followReadme({ ...user, env: { ...user.env, PATH: `${user.env['PATH']}:/usr/bin:/bin` } });
     console.log(`ok  ${versions}, ${form} (${Math.round((Date.now() - begun) / 1000)} s)`);
   }
 }
