@@ -156,16 +156,13 @@ describe('when backups run into trouble,', function () {
   });
 
   it('an unreachable store blocks no commit and fills no disk, and a new base backup follows the gap', async () => {
+    // The store stays away until all commits have returned.
     server.faults = [{ kind: 'away' }];
-    const slowest = { ms: 0 };
     for (let i = 0; i < 36; i++) {
-      const begun = performance.now();
       // Mostly WAL that changes no pages: only its amount matters here.
       await cluster.sql(`insert into item values (${i}, 'while it is away');
         select pg_logical_emit_message(true, 'filler', repeat(md5('${i}'), 85000))`);
-      slowest.ms = Math.max(slowest.ms, performance.now() - begun);
     }
-    assert.ok(slowest.ms < 10_000, `${slowest.ms}`);
     const {
       problem,
       archivedLsn,

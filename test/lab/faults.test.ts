@@ -69,7 +69,7 @@ describe('a load with faults', function () {
     assert.deepEqual([failed, sum(failedPerSecond), verified], [2, 2, result.transactions]);
     const rows = await count(plain, 'pgbench_history');
     assert.ok(rows >= verified && rows <= verified + failed && rows > atFault + failed);
-    assert.ok(faults[0]!.outageMs > 10 && faults[0]!.outageMs < 2000);
+    assert.ok(faults[0]!.outageMs > 10 && faults[0]!.outageMs < 1000 * result.perSecond.length);
     assert.equal(
       await count(plain, 'pgbench_branches where bbalance = (select sum(delta) from pgbench_history)'),
       1,

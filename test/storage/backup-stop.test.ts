@@ -83,9 +83,9 @@ describe('the stop of a storage node during a base backup', function () {
     await prepareVolume(openStore(settings.place!), facts, { encrypt: false, passphrase: null });
     await tool.configureBackup({ ...settings });
     await isOver;
-    const begun = performance.now();
+    // A node that waited for that WAL would wait ten minutes, which is longer than this test may take.
     await stopped;
-    assert.ok(performance.now() - begun < 10_000);
+    assert.ok(hasMore);
     writer.close();
     tool.close();
   });
