@@ -104,7 +104,7 @@ function writingJobs({ rows, tables }: EverydaySize): Record<string, Job> {
         await eachMs(WARM_UP_COMMITS);
         return {
           [`one client's commit, of the first ${count(COMMITS)} after a start`]: first,
-          "one client's commit, later": await eachMs(COMMITS),
+          "one client's commit": await eachMs(COMMITS),
         };
       },
     },

@@ -137,12 +137,13 @@ export function templateJobs(bench: LabBench, size: TemplateSize): Record<string
       return {
         [`a test with a template of ${count(size.scale * ROWS_PER_SCALE)} rows`]: ms,
         ...(isAtRest && {
-          "the machine's processor time for that test, until it is at rest": machineMs() - usedMs,
+          "the machine's processor time for a test with the large template, until it is at rest":
+            machineMs() - usedMs,
         }),
       };
     }),
     'template-read': job(large, async (copier) => ({
-      'a test that reads all of those rows': await copier.testMs(
+      'a test that reads all rows of the large template': await copier.testMs(
         1,
         'select sum(abalance) from pgbench_accounts',
       ),

@@ -47,6 +47,7 @@ export class LargeRun {
     await this.warmIfCold();
     await this.branch();
     await this.replica();
+    await this.distantReplica();
     await this.failover();
     await this.warmIfCold();
     await cluster.catchUp();
@@ -116,16 +117,24 @@ export class LargeRun {
     await cluster.aurora('branch', 'delete', 'copied');
   }
 
-  /** Leaves a replica that has read all pages. */
   private async replica(): Promise<void> {
     const { cluster } = this;
     const ms = await timed(async () => {
       await sql(cluster, 'checkpoint'); // as pg_basebackup does
-      await cluster.addReplica({ switches: { borrowing: false } }); // as on another host
+      await cluster.addReplica();
       await firstQuery(cluster.replicaAddress, read(1));
     });
     this.add(cluster, 'replica', ms / 1000);
     this.add(cluster, 'replica scan', await secondsOf(cluster.replicaAddress, SCAN));
+    await cluster.removeReplica();
+  }
+
+  /** Leaves a replica that has read all pages from storage, as one on another host does. */
+  private async distantReplica(): Promise<void> {
+    const { cluster } = this;
+    await cluster.addReplica({ switches: { borrowing: false } });
+    await firstQuery(cluster.replicaAddress, read(1));
+    this.add(cluster, 'distant scan', await secondsOf(cluster.replicaAddress, SCAN));
     await firstQuery(cluster.replicaAddress, SCAN_INDEX);
   }
 

@@ -14,7 +14,7 @@ import { median } from '../../lab/statistics.js';
 import { numberSetting, onBench, print, say } from '../benchmark.js';
 import { ROW_BYTES } from '../item-table.js';
 import { LargeRun } from './large-steps.js';
-import { GB, largeBlocks } from './large-table.js';
+import { GB, largeBlock } from './large-table.js';
 import { publish } from './manual.js';
 import {
   OURS,
@@ -78,7 +78,7 @@ await onBench(async (bench) => {
     const { [OURS]: ours, [STANDBYS]: theirs } = figures['branch reads']!;
     (round < rounds ? say : print)(
       [
-        largeBlocks(large).large,
+        largeBlock(large),
         `A new branch's random reads, to PostgreSQL's: ${(median(ours!) / median(theirs!)).toFixed(2)}.`,
         save(large),
       ].join('\n\n'),

@@ -8,7 +8,7 @@ import { table } from '../../lab/markdown.js';
 import { drawChart } from '../../lab/report/draw.js';
 import type { Spread } from '../../lab/report/spread.js';
 import { everydayBlock } from './everyday-table.js';
-import { largeBlocks } from './large-table.js';
+import { largeBlock } from './large-table.js';
 import {
   ALONE,
   OTHERS,
@@ -24,12 +24,13 @@ import {
   type Results,
   type Workload,
 } from './results.js';
+import { isInSummary, summaryBlock } from './summary.js';
 import { count, digits, machineText } from './text.js';
 
-type Block = 'run' | 'elapsed' | 'processors' | 'everyday' | keyof ReturnType<typeof largeBlocks>;
+type Block = 'run' | 'elapsed' | 'processors' | 'everyday' | 'large' | 'summary';
 
 const PAGES: Readonly<Record<string, readonly Block[]>> = {
-  'README.md': ['largeSummary'],
+  'README.md': ['summary'],
   'docs/research/PERFORMANCE.md': ['run', 'elapsed', 'processors', 'everyday', 'large'],
 };
 const CHART = 'docs/performance.svg';
@@ -124,12 +125,15 @@ function runText({
   ].join('\n');
 }
 
+const isNotInSummary = (title: string): boolean => !isInSummary(title);
+
 export const blocksOf = (results: Results): Record<Block, string> => ({
   run: runText(results),
   elapsed: elapsedTable(results),
   processors: processorTable(results),
-  everyday: everydayBlock(results.everyday),
-  ...largeBlocks(results.large),
+  everyday: everydayBlock(results.everyday, isNotInSummary),
+  large: largeBlock(results.large, isNotInSummary),
+  summary: summaryBlock(results),
 });
 
 function chart(results: Results): string {

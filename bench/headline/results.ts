@@ -45,6 +45,7 @@ export type LargeFigure =
   | 'branch reads'
   | 'replica'
   | 'replica scan'
+  | 'distant scan'
   | 'background'
   | Fault
   | `${'before' | 'after'} ${Fault}`;

@@ -10,6 +10,7 @@ import {
   OURS,
   readResults,
   STANDBYS,
+  type EverydayResults,
   type LargeResults,
   type Results,
 } from '../../bench/headline/results.js';
@@ -96,14 +97,32 @@ describe('the headline benchmark', function () {
       },
       starts: { failover: ['warm', 'warm', 'changed'], crash: [] },
     };
-    const blocks = blocksOf({ ...committed, large });
+    const everyday: EverydayResults = {
+      ...committed,
+      size: { scale: 1, rows: 1000, tables: 100, nodes: 1, rounds: 2 },
+      figures: {
+        'a test with a template of 30 small tables': { [OURS]: [50, 50], [ALONE]: [200, 200] },
+        'a test with a template of 500 tables': { [OURS]: [90, 90], [ALONE]: [400, 400] },
+      },
+    };
+    const blocks = blocksOf({ ...committed, large, everyday });
 
     it('names the system that is ahead, unless the rounds overlap', () => {
-      const shown = (title: string): string[] => row(blocks.largeSummary, title);
+      const shown = (title: string): string[] => row(blocks.summary, title);
       assert.deepEqual(shown('bytes of WAL'), ['400', '12,000', 'OpenAurora, 30 times']);
       assert.deepEqual(shown('random reads'), ['500', '2,000', 'PostgreSQL, 4.0 times']);
       assert.deepEqual(shown('loading'), ['200 s', '100 s', 'PostgreSQL, 2.0 times']);
       assert.deepEqual(shown('random updates'), ['800', '700', 'neither']);
+      assert.deepEqual(shown('30 small tables'), ['50 ms', '200 ms', 'OpenAurora, 4.0 times']);
+    });
+
+    it('shows each row on one page', () => {
+      const blocksWith = (title: string): string[] =>
+        Object.entries(blocks).flatMap(([name, text]) => (text.includes(title) ? name : []));
+      assert.deepEqual(
+        ['30 small tables', '500 tables', 'bytes of WAL', 'after a failover, as'].map(blocksWith),
+        [['summary'], ['everyday'], ['summary'], ['large']],
+      );
     });
 
     it('relates the rate after a fault to that of the same round, and tells cold starts', () => {
@@ -116,13 +135,13 @@ describe('the headline benchmark', function () {
     });
 
     it('gives the README the size and release of its run, and only rows that compare', () => {
-      assert.match(blocks.largeSummary, /3\.2 GB.*release 1\.2\.3,/s);
-      assert.doesNotMatch(blocks.largeSummary, /failover/);
-      assert.match(blocks.largeSummary, /"neither" means/);
+      assert.match(blocks.summary, /3\.2 GB.*release 1\.2\.3,/s);
+      assert.doesNotMatch(blocks.summary, /failover/);
+      assert.match(blocks.summary, /"neither" means/);
     });
 
     it('shows no figure before a run is published, and is no part of the nightly check', () => {
-      assert.doesNotMatch(blocksOf({ ...committed, large: undefined }).largeSummary, /\d/);
+      assert.doesNotMatch(blocksOf({ ...committed, large: undefined }).summary, /\d/);
       assert.deepEqual(fallenRatios({ ...committed, large }, { ...committed, large: undefined }), []);
     });
   });
