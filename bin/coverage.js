@@ -1,7 +1,8 @@
 #!/usr/bin/env node
 /**
- * npm run test:long -- coverage [FILE...]: runs the first tier, or these test files, and writes c8's report of src/ to
- * long-tier/coverage/. Only a failed test fails it: there is no threshold. It needs a build, which jobs.js makes.
+ * npm run test:long -- coverage [FILE... | --tier=NAME]: runs the first tier, these test files or that selection, and
+ * writes c8's report of src/ to long-tier/coverage/. Only a failed test fails it: there is no threshold. It needs a
+ * build, which jobs.js makes.
  */
 import { spawnSync } from 'node:child_process';
 import {
@@ -29,7 +30,8 @@ const CORE = ['src/engine', 'src/storage', 'src/compute', 'src/net'];
 function runTests(files, counts) {
   const run = (command, args, env) =>
     spawnSync(command, args, { stdio: 'inherit', env: { ...process.env, ...env } }).status ?? 1;
-  const selection = files.length > 0 ? ['--node-option=import=./bin/compiled-tests.js', ...files] : [];
+  const isTier = files[0]?.startsWith('--tier=') ?? true;
+  const selection = isTier ? files : ['--node-option=import=./bin/compiled-tests.js', ...files];
   return (
     run('npm', ['run', '--silent', 'typecheck']) ||
     run(process.execPath, ['bin/test.js', ...selection], {

@@ -351,6 +351,7 @@ const SELECTIONS = {
   'postgres-17': (file) => ON_POSTGRES_17.includes(file),
   'postgres-19': (file) => ON_POSTGRES_19.includes(file),
   unchanged: (file) => !isLong(file) && isLeft(file) && !hasThoroughForm(file),
+  core: (file) => isFirst(file) || (!isLong(file) && /^test\/(engine|storage|compute|net)\//.test(file)),
   changed: (file) => !isLong(file) && isChanged(file),
   all: () => true,
 };
