@@ -39,9 +39,9 @@ export function summaryBlock({ everyday, large }: Results): string {
   if (!everyday || !large) return UNPUBLISHED;
   const nodes = everyday.size.nodes === 1 ? 'One storage node' : `${everyday.size.nodes} storage nodes`;
   const rows = [
-    ...group(`${nodes}, beside PostgreSQL alone`, everydayRows(everyday)),
+    ...group(`${nodes}, beside PostgreSQL alone (${everyday.machine.processors} processors)`, everydayRows(everyday)),
     ...group(
-      `Three nodes and a table of ${digits(large.bytes / GB)} GB, beside PostgreSQL with two standbys`,
+      `Three nodes and a table of ${digits(large.bytes / GB)} GB, beside PostgreSQL with two standbys (${large.machine.processors} processors)`,
       largeRows(large),
     ),
   ];
@@ -51,6 +51,6 @@ export function summaryBlock({ everyday, large }: Results): string {
   return [
     table(['', OURS, 'PostgreSQL', 'Ahead'], rows),
     '',
-    `These figures are of release ${large.release.split('+')[0]}, with all servers on one machine with ${large.machine.processors} processors${ofTies}.`,
+    `These figures are of release ${large.release.split('+')[0]}. The two groups are separate runs, each with all servers on one machine${ofTies}.`,
   ].join('\n');
 }

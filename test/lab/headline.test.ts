@@ -135,7 +135,7 @@ describe('the headline benchmark', function () {
     });
 
     it('gives the README the size and release of its run, and only rows that compare', () => {
-      assert.match(blocks.summary, /3\.2 GB.*release 1\.2\.3,/s);
+      assert.match(blocks.summary, /3\.2 GB.*release 1\.2\.3\./s);
       assert.doesNotMatch(blocks.summary, /failover/);
       assert.match(blocks.summary, /"neither" means/);
     });
