@@ -31,7 +31,7 @@ import {
 } from './gin-list.js';
 import { clearIncompleteSplit, expectDataPage, expectKind } from './gin-pages.js';
 import { B0, B1, B2, B3, formedOp, type RecordForm } from './record-form.js';
-import { redoError, type PageRedo, type RmgrTable } from './types.js';
+import { imageOnly, redoError, type PageRedo, type RmgrTable } from './types.js';
 
 /** Flags of INSERT and SPLIT. */
 const INSERT_ISDATA = 0x1;
@@ -147,10 +147,6 @@ const splitForm: RecordForm = {
 };
 
 /** VACUUM_PAGE: a leaf of the entry tree, always as an image. */
-const redoVacuumPage: PageRedo = (_page, _rec, block) => {
-  throw noImage(block.id);
-};
-
 const vacuumPageForm: RecordForm = { main: 0, need: B0, also: needsImage };
 
 function needsImage(rec: WalRecord): number {
@@ -197,7 +193,7 @@ export const ginTable: RmgrTable = {
     0x10: formedOp('CREATE_PTREE', redoCreateTree, createTreeForm),
     0x20: formedOp('INSERT', redoInsert, insertForm),
     0x30: formedOp('SPLIT', redoSplit, splitForm),
-    0x40: formedOp('VACUUM_PAGE', redoVacuumPage, vacuumPageForm),
+    0x40: formedOp('VACUUM_PAGE', imageOnly, vacuumPageForm),
     0x50: formedOp('DELETE_PAGE', redoDeletePage, { main: 12, need: B0 | B1 | B2 }),
     0x60: formedOp('UPDATE_META_PAGE', redoUpdateMeta, updateMetaForm),
     0x70: formedOp('INSERT_LISTPAGE', redoInsertList, insertListForm),

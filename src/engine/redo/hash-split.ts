@@ -21,7 +21,7 @@ import {
 import type { WalRecord } from '../wal/types.js';
 import { badRecord, hashOp } from './hash-form.js';
 import { B0, B1, B2 } from './record-form.js';
-import { redoError, type PageRedo, type RedoOp } from './types.js';
+import { imageOnly, redoError, type PageRedo, type RedoOp } from './types.js';
 
 /** Flags of xl_hash_split_allocate_page: which fields of the metapage follow as data of block 2. */
 const UPDATE_MASKS = 0x1;
@@ -91,11 +91,6 @@ const redoSplitCleanup: PageRedo = (page) => {
   setHashFlags(page, hashFlags(page) & ~LH_BUCKET_NEEDS_SPLIT_CLEANUP);
 };
 
-/** A full page of the new bucket, always as an image: there is no delta. */
-const redoSplitPage: PageRedo = () => {
-  throw badRecord('a page of a bucket split without an image');
-};
-
 export const splitAllocatePage: RedoOp = hashOp(
   'SPLIT_ALLOCATE_PAGE',
   redoSplitAllocate,
@@ -112,7 +107,8 @@ export const splitAllocatePage: RedoOp = hashOp(
   { afterImage: B0 },
 );
 
-export const splitPage: RedoOp = hashOp('SPLIT_PAGE', redoSplitPage, {
+/** A full page of the new bucket, always as an image: there is no delta. */
+export const splitPage: RedoOp = hashOp('SPLIT_PAGE', imageOnly, {
   main: 0,
   need: B0,
   more(rec) {

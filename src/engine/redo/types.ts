@@ -72,6 +72,11 @@ export const noPageEffect: PageRedo = (_page, rec) => {
   );
 };
 
+/** Entry for records whose blocks all have images, which the driver restores. Their `check` refuses any other. */
+export const imageOnly: PageRedo = (_page, _rec, block) => {
+  throw redoError('REDO_BAD_RECORD', `block reference ${block.id} has no page image`);
+};
+
 /**
  * Error of a redo handler. `message` says what is wrong; applyRecord() adds record, LSN and block to it.
  * Codes:

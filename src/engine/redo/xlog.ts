@@ -1,20 +1,14 @@
 /** RM_XLOG_ID (access/transam/xlog.c, PostgreSQL 18): of its records, only page images touch pages. */
 import { Rmgr } from '../wal/types.js';
 import { noEffect } from './no-effect.js';
-import { redoError, type RedoOp, type RmgrTable } from './types.js';
+import { imageOnly, redoError, type RedoOp, type RmgrTable } from './types.js';
 
 /**
  * xlog_redo, XLOG_FPI and XLOG_FPI_FOR_HINT: the driver restores the images, of whatever kind of page; there
  * never is a delta. FPI_FOR_HINT carries no image when full_page_writes is off and then changes nothing.
  */
 function imagesOnly(name: string, more: Pick<RedoOp, 'check' | 'leaves'>): RedoOp {
-  return {
-    name,
-    redo() {
-      throw redoError('REDO_BAD_RECORD', `${name} block without a page image`);
-    },
-    ...more,
-  };
+  return { name, redo: imageOnly, ...more };
 }
 
 export const xlogTable: RmgrTable = {

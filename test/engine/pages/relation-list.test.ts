@@ -47,6 +47,24 @@ describe('list of relations', function () {
   const rows = (store: PageStore): number =>
     store.parts.db.keys(Buffer.from([KeySpace.relations]), Buffer.from([KeySpace.relations + 1]), 1e6).length;
 
+  it('matches the forks after more changes than it remembers', async () => {
+    const { store, log } = await empty('many');
+    const ends: Lsn[] = [];
+    for (let batch = 0; batch < 7; batch++) {
+      for (let i = 0; i < 10_000; i++) log.create({ ...rel, relNumber: 20_000 + 10_000 * batch + i });
+      log.flush();
+      ends.push(store.appliedLsn);
+    }
+    const [forgotten, remembered] = [ends[0]!, ends[3]!];
+    const { since } = store.parts.forks.recent;
+    assert.ok(forgotten < since && since < remembered);
+    assert.deepEqual(
+      [forgotten, remembered].map((at) => ofDatabase(store, at, rel).length),
+      [10_000, 40_000],
+    );
+    await directory.close(store);
+  });
+
   it('matches the forks at each end of a record, across restarts', async () => {
     for (let seed = 1; seed <= (THOROUGH ? 6 : 2); seed++) {
       const { log, ...made } = await empty(`random-${seed}`);

@@ -9,14 +9,16 @@ import { maxAlign, readPageLsn } from '../../../src/engine/lsn.js';
 import { BLCKSZ } from '../../../src/engine/page/constants.js';
 import { itemCount, pageInit } from '../../../src/engine/page/items.js';
 import { VM_HEAPBLOCKS_PER_PAGE, vmBitsOf } from '../../../src/engine/page/vm.js';
+import { slruImagesRecord, slruRemovalRecord } from '../../../src/engine/pages/effects/slru-images.js';
 import { Ingester } from '../../../src/engine/pages/ingest.js';
-import { Kind, versionKind } from '../../../src/engine/pages/rows/keys.js';
+import { KeySpace, Kind, versionKind } from '../../../src/engine/pages/rows/keys.js';
+import { eachInRun } from '../../../src/engine/pages/rows/values.js';
 import type { PageStore } from '../../../src/engine/pages/store.js';
 import type { PageStoreOptions } from '../../../src/engine/pages/types.js';
 import { GarbageCollector } from '../../../src/engine/pages/upkeep/garbage-collector.js';
 import { recordCrc } from '../../../src/engine/wal/crc32c.js';
 import { WalStreamDecoder } from '../../../src/engine/wal/stream.js';
-import { ForkNumber } from '../../../src/engine/wal/types.js';
+import { ForkNumber, Rmgr } from '../../../src/engine/wal/types.js';
 import { StoreDirectory } from './recorded-log.js';
 import { controlAt, importNothing, rel, START, WrittenLog } from './written-log.js';
 
@@ -250,6 +252,49 @@ describe('the page store, on hand-written histories,', () => {
         assert.equal(chain.length, i < 400 ? (i % 20) + 1 : i - 400 + 2, `record ${i}`);
       }
     assert.ok(holds(0, imaged, 'an image'));
+  });
+
+  it('replaces an SLRU by the images of an upgrade, and keeps its past', () => {
+    const xact = (pageno: number, at: Lsn): Buffer | null => store.getSlruPage('xact', pageno, at);
+    log.clogZero(0);
+    log.clogZero(7);
+    const before = log.commit(800);
+    const removed = log.append(slruRemovalRecord('xact'));
+    const images = [1, 2].map((byte) => Buffer.alloc(BLCKSZ, byte));
+    const replaced = log.append(slruImagesRecord('xact', 6, Buffer.concat(images)));
+    log.flush();
+    const pagesAt = (at: Lsn): (Buffer | null)[] => [0, 6, 7].map((pageno) => xact(pageno, at));
+    const committed = Buffer.from(ZERO).fill(1, 800 / 4, 800 / 4 + 1);
+    assert.deepEqual(pagesAt(before), [committed, null, ZERO]);
+    assert.deepEqual(pagesAt(removed), [null, null, null]);
+    assert.deepEqual(pagesAt(replaced), [null, ...images]);
+  });
+
+  it('keeps the later image if one record has two of a page', () => {
+    log.create(rel);
+    const blocks = ['earlier', 'later'].map((text, id) => {
+      const image = Buffer.alloc(BLCKSZ);
+      pageInit(image, 0);
+      image.write(text, BLCKSZ - 100);
+      return { ...rel, id, fork: ForkNumber.main, blkno: 0, image, imageInfo: 0x02 };
+    });
+    const at = log.append({ rmid: Rmgr.XLOG, info: 0xb0, mainData: Buffer.alloc(0), blocks });
+    log.flush();
+    assert.deepEqual([holds(0, at, 'earlier'), holds(0, at, 'later')], [false, true]);
+  });
+
+  it('refuses a delta run that has been cut short', () => {
+    log.create(rel);
+    for (let offset = 1; offset <= 4; offset++) log.insert(rel, 0, offset, 'row');
+    log.flush();
+    const { db } = store.parts;
+    const keys = db.keys(Buffer.of(KeySpace.page), Buffer.of(KeySpace.page + 1), 10);
+    const key = keys.find((one) => versionKind(one) === Kind.run)!;
+    const value = db.get(key)!;
+    const deltasIn = (bytes: Buffer): number => eachInRun(key, bytes, START, store.appliedLsn, () => {});
+    assert.ok(deltasIn(value) >= 3);
+    for (let length = 0; length < value.length; length++)
+      assert.throws(() => deltasIn(value.subarray(0, length)), { code: 'PAGE_BAD_VALUE' });
   });
 
   it('versions SLRU pages, and removes whole segments', async () => {

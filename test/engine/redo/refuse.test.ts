@@ -71,6 +71,17 @@ describe('redo refuses', () => {
       'REDO_BAD_RECORD',
       { rmid: Rmgr.Transaction, info: 0, main: Buffer.alloc(8), blocks: [{ blkno: 1 }] },
     ],
+    ['an FPI without an image', 'REDO_BAD_RECORD', { rmid: Rmgr.XLOG, info: 0xb0, blocks: [{ blkno: 1 }] }],
+    [
+      'a GIN vacuum without an image',
+      'REDO_BAD_RECORD',
+      { rmid: Rmgr.Gin, info: 0x40, blocks: [{ blkno: 1 }] },
+    ],
+    [
+      'a hash split without an image',
+      'REDO_BAD_RECORD',
+      { rmid: Rmgr.Hash, info: 0x50, blocks: [{ blkno: 1 }] },
+    ],
     [
       'an insert of the wrong length',
       'REDO_BAD_RECORD',

@@ -27,7 +27,6 @@ import {
   isZeroPage,
   withoutCheckImages,
 } from '../rows/values.js';
-import type { SlruName } from '../../page/slru.js';
 
 const FORKS = Object.values(ForkNumber);
 /**
@@ -199,10 +198,6 @@ export class PageWriter {
     this.vmClears.length = 0;
     this.dirty.length = 0;
     this.slru.forget();
-  }
-
-  slruPage(slru: SlruName, pageno: number, image: Buffer, at: Lsn): void {
-    this.slru.image(slru, pageno, image, at);
   }
 
   private putVmClears(at: Lsn): void {
