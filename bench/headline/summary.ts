@@ -39,7 +39,10 @@ export function summaryBlock({ everyday, large }: Results): string {
   if (!everyday || !large) return UNPUBLISHED;
   const nodes = everyday.size.nodes === 1 ? 'One storage node' : `${everyday.size.nodes} storage nodes`;
   const rows = [
-    ...group(`${nodes}, beside PostgreSQL alone (${everyday.machine.processors} processors)`, everydayRows(everyday)),
+    ...group(
+      `${nodes}, beside PostgreSQL alone (${everyday.machine.processors} processors)`,
+      everydayRows(everyday),
+    ),
     ...group(
       `Three nodes and a table of ${digits(large.bytes / GB)} GB, beside PostgreSQL with two standbys (${large.machine.processors} processors)`,
       largeRows(large),
