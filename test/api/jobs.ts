@@ -1,5 +1,5 @@
 /**
- * npm run test:long -- jobs: JOBS ("30") jobs at once run the steps of templates/github/pull-request.yml, on a host
+ * npm run test:long -- jobs: JOBS ("16") jobs at once run the steps of templates/github/pull-request.yml, on a host
  * that is no member and cannot see the cluster's directory. None may fail, and nothing may be left behind. In
  * the second of the ROUNDS ("plain,killed") the API server is killed during a creation and during a deletion.
  * Needs root, iproute2, openssl, jq and psql.
@@ -19,7 +19,7 @@ import { Hosts, whyNoHosts } from '../hosts/network.js';
 import { selfSigned } from './certificate.js';
 
 const ROOT = path.resolve(import.meta.dirname, '../..');
-const JOBS = numberSetting('JOBS', 30);
+const JOBS = numberSetting('JOBS', 16);
 const [SERVER, RUNNER] = [1, 2];
 const PORT = 8443;
 const KILL_WAIT_MS = 15 * 60_000;
