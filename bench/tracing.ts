@@ -64,14 +64,15 @@ await onBench(async (bench) => {
       return tps;
     };
     for (const server of [plain, own]) await server.settle().then(() => load(server));
+    // This comes first, while the two clusters have had the same load, and so have equally warm caches.
+    const [guarded] = await ratios(
+      [plain, own].map((server) => async (): Promise<number> => server.settle().then(() => load(server))),
+    );
     const [sampled, all] = await ratios([
       (): Promise<number> => load(plain),
       (): Promise<number> => traced(0.01),
       (): Promise<number> => traced(1),
     ]);
-    const [guarded] = await ratios(
-      [plain, own].map((server) => async (): Promise<number> => server.settle().then(() => load(server))),
-    );
     const name = kind === 'read' ? 'select-only' : 'TPC-B';
     rows.push([name, ...[sampled!, all!, guarded!].map(ratioText)]);
     goals.push([
