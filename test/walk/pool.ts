@@ -6,16 +6,16 @@ import { succeeded } from '../helpers/fixture.js';
 import type { Cluster } from './cluster.js';
 import { sessionAt } from './session.js';
 
-/** A page enters the pool at the second request for it, so the third compute finds it there. */
-const READERS = 3;
+/** A page enters the pool at the second request to one node, and a cluster has up to four nodes. */
+const READERS_MAX = 6;
 /** The pool has no pages of catalogs. This table fits into the smallest pool, with a row in each page. */
-const PAGES = 64;
+const PAGES = 128;
 const CREATE = `create table pooled with (fillfactor = 10, autovacuum_enabled = off)
   as select repeat('x', 1000) from generate_series(1, ${PAGES})`;
-/** Single reads, because a compute asks for the pool's names only after its first misses. */
+/** Scattered reads, because read-ahead would fetch the table before the compute has the pool's names. */
 const READS = Array.from(
   { length: PAGES },
-  (_, block) => `select count(*) from pooled where ctid = '(${block},1)'`,
+  (_, i) => `select count(*) from pooled where ctid = '(${(i * 53) % PAGES},1)'`,
 );
 const FROM_STORAGE = {
   AURORA_WARM_START: 'off',
@@ -28,12 +28,13 @@ const FROM_STORAGE = {
  */
 export async function readThroughPool(cluster: Cluster, poolCheck: string): Promise<void> {
   const { hits } = comparedBy(poolCheck);
-  await cluster.session([CREATE]);
-  for (let reader = 1; reader <= READERS; reader++) {
+  // Without the checkpoint, a replica would replay the table instead of reading it.
+  await cluster.session([CREATE, 'checkpoint']);
+  for (let reader = 1; comparedBy(poolCheck).hits === hits; reader++) {
+    assert.ok(reader <= READERS_MAX, 'replicas that read the same pages have no hit in the pool');
     const [name, port] = [`pool${reader}`, await freePort()];
     succeeded(await cluster.attempt(['replica', 'add', name, `--port=${port}`], { env: FROM_STORAGE }));
     assert.deepEqual(await sessionAt(port)(READS), Array<string>(PAGES).fill('1'));
     await cluster.run('replica', 'remove', name);
   }
-  assert.ok(comparedBy(poolCheck).hits > hits, 'replicas that read the same pages have no hit in the pool');
 }
