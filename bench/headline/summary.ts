@@ -51,9 +51,13 @@ export function summaryBlock({ everyday, large }: Results): string {
   const ofTies = rows.some((row) => row.includes('neither'))
     ? '; "neither" means that repeated measurements overlap'
     : '';
+  const ofOneRound = [everyday.size.rounds, large.starts.failover.length].includes(1)
+    ? ' Some were measured once, and may vary by a factor of two.'
+    : '';
+  const releases = new Set([everyday, large].map(({ release }) => release.split('+')[0]));
   return [
     table(['', OURS, 'PostgreSQL', 'Ahead'], rows),
     '',
-    `These figures are of release ${large.release.split('+')[0]}. The two groups are separate runs, each with all servers on one machine${ofTies}.`,
+    `These figures are of release ${[...releases].join(' and ')}. The two groups are separate runs, each with all servers on one machine${ofTies}.${ofOneRound}`,
   ].join('\n');
 }

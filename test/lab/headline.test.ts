@@ -99,6 +99,7 @@ describe('the headline benchmark', function () {
     };
     const everyday: EverydayResults = {
       ...committed,
+      release: large.release,
       size: { scale: 1, rows: 1000, tables: 100, nodes: 1, rounds: 2 },
       figures: {
         'a test with a template of 30 small tables': { [OURS]: [50, 50], [ALONE]: [200, 200] },
@@ -138,6 +139,13 @@ describe('the headline benchmark', function () {
       assert.match(blocks.summary, /3\.2 GB.*release 1\.2\.3\./s);
       assert.doesNotMatch(blocks.summary, /failover/);
       assert.match(blocks.summary, /"neither" means/);
+    });
+
+    it('tells the README of a single round, and of runs of different releases', () => {
+      const other = { ...everyday, release: '1.2.2+0', size: { ...everyday.size, rounds: 1 } };
+      const { summary } = blocksOf({ ...committed, large, everyday: other });
+      assert.match(summary, /release 1\.2\.2 and 1\.2\.3\..*measured once/);
+      assert.doesNotMatch(blocks.summary, /measured once/);
     });
 
     it('shows no figure before a run is published, and is no part of the nightly check', () => {
