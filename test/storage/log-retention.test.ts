@@ -8,6 +8,7 @@ import { pino } from 'pino';
 import { LogStore } from '../../src/engine/log/index.js';
 import { formatLsn, lsn, type Lsn } from '../../src/engine/lsn.js';
 import { BLCKSZ } from '../../src/engine/page/constants.js';
+import { pageInit } from '../../src/engine/page/items.js';
 import { Ingester } from '../../src/engine/pages/ingest.js';
 import type { PageStore } from '../../src/engine/pages/store.js';
 import type { StorageClient } from '../../src/net/storage-client.js';
@@ -174,24 +175,20 @@ describe('old WAL of a storage node', function () {
     assert.equal(service.counters.keysVisited, 0);
   });
 
-  it('is followed by the space of its pages once the volume is quiet, and then by no more work', async () => {
-    const blocks = 1200;
+  /** Writes each list of pages over the one before, and returns a collection that keeps no history. */
+  async function replacePages(...versions: Buffer[][]): Promise<GcService> {
     const written = new WrittenLog(new Ingester(pages, { secret: null }), {
       startLsn: pages.lastRecordLsn,
       endLsn: pages.appliedLsn,
     });
     written.create(rel);
-    // Too few tables for a compaction of RocksDB's own.
-    for (let version = 0; version < 2; version++) {
-      for (let blkno = version; blkno < blocks; blkno++)
-        written.image(rel, 0, blkno, pageOf(version * blocks + blkno));
+    for (const version of versions) {
+      for (const [blkno, page] of version.entries()) written.image(rel, 0, blkno, page);
       written.flush();
-      await pages.flush();
     }
-    const { db } = pages.parts;
-    const blobBytes = (): number => Number(db.property('rocksdb.live-blob-file-size'));
-    assert.ok(blobBytes() > 1.9 * blocks * BLCKSZ);
-    const service = new GcService(
+    // Too few tables for a compaction of RocksDB's own.
+    await pages.flush();
+    return new GcService(
       {
         ...parts(),
         now: () => performance.now(),
@@ -206,12 +203,42 @@ describe('old WAL of a storage node', function () {
       { ...STORAGE_DEFAULTS.vacuum, intervalMs: 5, passMs: 1, dutyPercent: 100 },
       pino({ level: 'silent' }),
     );
+  }
+
+  const randomPages = (count: number, version: number): Buffer[] =>
+    Array.from({ length: count }, (_, blkno) => pageOf(version * count + blkno));
+  const blobBytes = (): number => Number(pages.parts.db.property('rocksdb.live-blob-file-size'));
+
+  it('is followed by the space of its pages once the volume is quiet, and then by no more work', async () => {
+    const blocks = 1200;
+    const service = await replacePages(...[0, 1, 2].map((version) => randomPages(blocks, version)));
+    assert.ok(blobBytes() > 2.9 * blocks * BLCKSZ);
     service.start();
     await eventually('the space is free', () => blobBytes() < 1.1 * blocks * BLCKSZ).finally(() =>
       service.stop(),
     );
-    await eventually('the rewrite has ended', () => db.reclaimWhenQuiet());
-    assert.ok(db.reclaimWhenQuiet(), 'another rewrite has begun');
+    const { db } = pages.parts;
+    await eventually('the rewrite has ended', () => db.reclaimWhenQuiet(BLCKSZ));
+    assert.ok(db.reclaimWhenQuiet(BLCKSZ), 'another rewrite has begun');
+  });
+
+  it('is not followed by a rewrite of a quiet store if the removed versions were small', async () => {
+    const blocks = 2400;
+    const empty = Buffer.alloc(BLCKSZ);
+    pageInit(empty, 0);
+    const service = await replacePages(Array<Buffer>(blocks).fill(empty), randomPages(blocks, 0));
+    const { db } = pages.parts;
+    const reclaim = db.reclaimWhenQuiet.bind(db);
+    const begun: boolean[] = [];
+    db.reclaimWhenQuiet = (rowBytes) => {
+      const isDone = reclaim(rowBytes);
+      // A second call finds the rewrite that the first has begun.
+      if (isDone && service.counters.versionsRemoved >= blocks) begun.push(!reclaim(0));
+      return isDone;
+    };
+    service.start();
+    await eventually('the volume is quiet', () => begun.length > 0).finally(() => service.stop());
+    assert.equal(begun[0], false);
   });
 
   it('is followed by its page versions, although the next pass is due after every step', async () => {

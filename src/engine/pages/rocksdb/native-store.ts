@@ -197,8 +197,8 @@ class RocksDbStore {
     else this.parts.rewriter.deleted(rows);
   }
 
-  reclaimWhenQuiet(): boolean {
-    return this.parts.rewriter.settled();
+  reclaimWhenQuiet(rowBytes: number): boolean {
+    return this.parts.rewriter.settled(rowBytes);
   }
 
   isReclaiming(): boolean {

@@ -1,7 +1,7 @@
 /**
  * Frees space that RocksDB would keep. Page images lie in blob files, and such a file stays as long as one of its
  * pages does, or until it is among the oldest quarter. Only a compaction of the whole store rewrites them all. That is
- * done after the deletion of many short ranges, and when a small store has much garbage, or has some and gets no more writes.
+ * done after the deletion of many short ranges, and when a small store has much garbage.
  */
 import { randomInt } from 'node:crypto';
 import { statfs } from 'node:fs/promises';
@@ -90,14 +90,15 @@ export class Rewriter {
 
   /**
    * For a store whose writes have ceased. RocksDB finds the garbage behind deleted rows only in a compaction, and would
-   * begin none. Returns false if the caller is to ask again, because another rewrite is running.
+   * begin none. So that garbage is estimated from `rowBytes`, the mean size of a deleted row. Returns false if the
+   * caller is to ask again, because another rewrite is running.
    */
-  settled(): boolean {
+  settled(rowBytes: number): boolean {
     if (this.isWorking || isShrinking) return false;
     const { live, garbage } = this.rows.bytes;
-    if (this.isStopped || live > SMALL_BYTES || live + garbage < GARBAGE_BYTES_MIN) return true;
-    const hasManyDeleted = this.rows.deletions * ROWS_PER_DELETED > this.rows.count('estimate-num-keys');
-    if (hasManyDeleted || isMuchGarbage(live, garbage)) this.shrink(live);
+    if (this.isStopped || live > SMALL_BYTES) return true;
+    const hidden = Math.min(this.rows.deletions * rowBytes, live);
+    if (isMuchGarbage(live, garbage + hidden)) this.shrink(live);
     return true;
   }
 
