@@ -380,7 +380,7 @@ function failingStore(store: NativeStore, dir: string): NativeStore {
     get: (key) => store.get(key),
     read: (gte, lt, limit, bytes, mode) => store.read(gte, lt, limit, bytes, mode),
     reclaimPurged: (rows) => store.reclaimPurged(rows),
-    reclaimWhenQuiet: (rowBytes) => store.reclaimWhenQuiet(rowBytes),
+    reclaimWhenQuiet: () => store.reclaimWhenQuiet(),
     isReclaiming: () => store.isReclaiming(),
     removeLeftovers: () => store.removeLeftovers(),
     property: (name) => store.property(name),

@@ -175,12 +175,15 @@ describe('old WAL of a storage node', function () {
     assert.equal(service.counters.keysVisited, 0);
   });
 
-  /** Writes each list of pages over the one before, and returns a collection that keeps no history. */
-  async function replacePages(...versions: Buffer[][]): Promise<GcService> {
-    const written = new WrittenLog(new Ingester(pages, { secret: null }), {
+  const continuedLog = (): WrittenLog =>
+    new WrittenLog(new Ingester(pages, { secret: null }), {
       startLsn: pages.lastRecordLsn,
       endLsn: pages.appliedLsn,
     });
+
+  /** Writes each list of pages over the one before, and returns a collection that keeps no history. */
+  async function replacePages(...versions: Buffer[][]): Promise<GcService> {
+    const written = continuedLog();
     written.create(rel);
     for (const version of versions) {
       for (const [blkno, page] of version.entries()) written.image(rel, 0, blkno, page);
@@ -218,8 +221,25 @@ describe('old WAL of a storage node', function () {
       service.stop(),
     );
     const { db } = pages.parts;
-    await eventually('the rewrite has ended', () => db.reclaimWhenQuiet(BLCKSZ));
-    assert.ok(db.reclaimWhenQuiet(BLCKSZ), 'another rewrite has begun');
+    await eventually('the rewrite has ended', () => db.reclaimWhenQuiet());
+    assert.ok(db.reclaimWhenQuiet(), 'another rewrite has begun');
+  });
+
+  it('is followed by the space of small dropped tables once the volume is quiet', async () => {
+    const [tables, blocks] = [60, 50];
+    const service = await replacePages(randomPages(1, 0));
+    const written = continuedLog();
+    const dropped = Array.from({ length: tables }, (_, i) => ({ ...rel, relNumber: rel.relNumber + 1 + i }));
+    for (const [i, table] of dropped.entries()) {
+      written.create(table);
+      for (const [blkno, page] of randomPages(blocks, i).entries()) written.image(table, 0, blkno, page);
+    }
+    written.drop(...dropped);
+    written.flush();
+    await pages.flush();
+    assert.ok(blobBytes() > 0.9 * tables * blocks * BLCKSZ);
+    service.start();
+    await eventually('the space is free', () => blobBytes() < blocks * BLCKSZ).finally(() => service.stop());
   });
 
   it('is not followed by a rewrite of a quiet store if the removed versions were small', async () => {
@@ -230,10 +250,10 @@ describe('old WAL of a storage node', function () {
     const { db } = pages.parts;
     const reclaim = db.reclaimWhenQuiet.bind(db);
     const begun: boolean[] = [];
-    db.reclaimWhenQuiet = (rowBytes) => {
-      const isDone = reclaim(rowBytes);
+    db.reclaimWhenQuiet = () => {
+      const isDone = reclaim();
       // A second call finds the rewrite that the first has begun.
-      if (isDone && service.counters.versionsRemoved >= blocks) begun.push(!reclaim(0));
+      if (isDone && service.counters.versionsRemoved >= blocks) begun.push(!reclaim());
       return isDone;
     };
     service.start();

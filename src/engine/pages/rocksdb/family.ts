@@ -3,6 +3,7 @@ import { checkPlaces } from '../../../base/held-paths.js';
 import { copyBytes } from '../../page/bytes.js';
 import { AFTER_LAST_KEY, FIRST_KEY, type IsLastRow, type ReadMode, type ReadResult } from './binding.js';
 import type { Addon, Database, Slice, Transaction } from './addon.js';
+import { DeletedSizes } from './deleted-sizes.js';
 import type { RowMemory } from './row-memory.js';
 
 /** Shared by all stores, since every call is synchronous. */
@@ -36,6 +37,7 @@ function copyOf(shared: Buffer, length: number, memory: RowMemory | undefined): 
 
 export class Family {
   readonly db: Database;
+  private readonly deleted = new DeletedSizes();
 
   constructor(
     private readonly addon: Addon,
@@ -105,10 +107,11 @@ export class Family {
     return { live: this.count('live-blob-file-size') - garbage + this.count('live-sst-files-size'), garbage };
   }
 
-  /** The deletions of rows that no compaction has carried out yet. */
-  get deletions(): number {
+  /** An estimate of the bytes in deleted rows that no compaction has removed yet. */
+  get deletedBytes(): number {
     const tables = this.db.getDBProperty('rocksdb.aggregated-table-properties') ?? '';
-    return Number(/# deletions=(\d+)/.exec(tables)?.[1] ?? 0) + this.count('num-deletes-active-mem-table');
+    const inTables = Number(/# deletions=(\d+)/.exec(tables)?.[1] ?? 0);
+    return this.deleted.bytesOfLatest(inTables + this.count('num-deletes-active-mem-table'));
   }
 
   /** The tables and blob files that hold the rows now. */
@@ -138,6 +141,15 @@ export class Family {
       if (this.count('live-blob-file-garbage-size') <= this.count('live-blob-file-size') * GARBAGE_LEFT)
         return;
     }
+  }
+
+  /** Adds the deletion of a row to a transaction of write(). */
+  delete(transaction: Transaction, key: Slice): void {
+    this.deleted.add(() => {
+      const whole = key.subarray(key.start, key.end);
+      return whole.length + (this.get(whole)?.length ?? 0);
+    });
+    transaction.removeSync(key);
   }
 
   /** Writes atomically what `fill` puts into the transaction. */
@@ -198,7 +210,7 @@ export class CollectedBatch {
       if (ends[i + 1] !== DELETED) yield bytes.subarray(at, ends[i]);
   }
 
-  addTo(transaction: Transaction): void {
+  addTo(transaction: Transaction, family: Family): void {
     const { ends } = this;
     const key: Slice = this.bytes.subarray();
     const value: Slice = this.bytes.subarray();
@@ -206,7 +218,7 @@ export class CollectedBatch {
       key.start = at;
       key.end = value.start = ends[i]!;
       value.end = ends[i + 1]!;
-      if (value.end === DELETED) transaction.removeSync(key);
+      if (value.end === DELETED) family.delete(transaction, key);
       else transaction.putSync(key, value);
     }
   }

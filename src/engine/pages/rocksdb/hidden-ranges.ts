@@ -169,7 +169,8 @@ export class HiddenRanges {
   }
 
   private deleteKeys(keys: Buffer[]): void {
-    if (keys.length > 0) this.rows.write((transaction) => keys.forEach((key) => transaction.removeSync(key)));
+    const { rows } = this;
+    if (keys.length > 0) rows.write((transaction) => keys.forEach((key) => rows.delete(transaction, key)));
   }
 
   private forget(range: Range): void {

@@ -141,7 +141,7 @@ class RocksDbStore {
     return new CollectedBatch((batch, sync) => {
       const { rows, hidden } = this.parts;
       if (!hidden.isEmpty) for (const key of batch.keysPut()) hidden.uncover(key);
-      rows.write((transaction) => batch.addTo(transaction));
+      rows.write((transaction) => batch.addTo(transaction, rows));
       if (!sync) return;
       checkPlaces();
       rows.db.flushSync(AT_ONCE);
@@ -197,8 +197,8 @@ class RocksDbStore {
     else this.parts.rewriter.deleted(rows);
   }
 
-  reclaimWhenQuiet(rowBytes: number): boolean {
-    return this.parts.rewriter.settled(rowBytes);
+  reclaimWhenQuiet(): boolean {
+    return this.parts.rewriter.settled();
   }
 
   isReclaiming(): boolean {

@@ -90,14 +90,13 @@ export class Rewriter {
 
   /**
    * For a store whose writes have ceased. RocksDB finds the garbage behind deleted rows only in a compaction, and would
-   * begin none. So that garbage is estimated from `rowBytes`, the mean size of a deleted row. Returns false if the
-   * caller is to ask again, because another rewrite is running.
+   * begin none, so that garbage is estimated. Returns false if the caller is to ask again, because another rewrite is running.
    */
-  settled(rowBytes: number): boolean {
+  settled(): boolean {
     if (this.isWorking || isShrinking) return false;
     const { live, garbage } = this.rows.bytes;
     if (this.isStopped || live > SMALL_BYTES) return true;
-    const hidden = Math.min(this.rows.deletions * rowBytes, live);
+    const hidden = Math.min(this.rows.deletedBytes, live);
     if (isMuchGarbage(live, garbage + hidden)) this.shrink(live);
     return true;
   }

@@ -404,11 +404,11 @@ export class Rocks {
   }
 
   /**
-   * Frees the garbage of a small store in the background, for a caller that expects no more writes. `rowBytes` is the
-   * mean size of the deleted rows. Returns false if it has to be called again.
+   * Frees the garbage of a small store in the background, for a caller that expects no more writes. Returns false if it
+   * has to be called again.
    */
-  reclaimWhenQuiet(rowBytes: number): boolean {
-    return this.db.reclaimWhenQuiet(rowBytes);
+  reclaimWhenQuiet(): boolean {
+    return this.db.reclaimWhenQuiet();
   }
 
   /** Frees the space of `rows` purged or deleted rows in the background, unless it is only a little. */

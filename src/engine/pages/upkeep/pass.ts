@@ -13,8 +13,6 @@ export class GcCounters {
   keysVisited = 0;
   /** Versions of pages, forks and facts removed one by one. */
   versionsRemoved = 0;
-  /** Their bytes before compression, estimated from a sample. */
-  bytesRemoved = 0;
   /** Dropped forks whose pages were removed by one range deletion. */
   forksRemoved = 0;
   /** Images written to replace the chains of cold pages. */
@@ -66,8 +64,6 @@ const IMAGES_PER_STEP = 4;
  * How many of an object's versions after the horizon are skipped one by one. Beyond that, a seek is cheaper.
  */
 const NEWER_KEYS = 12;
-/** One removed version in this many is read for its size. A prime, because chains have regular lengths. */
-const SAMPLED_ONE_IN = 61;
 const AFTER = Buffer.from([0]);
 
 /** Walks ascending ranges of keys and visits all versions of each object in them, newest first. */
@@ -145,11 +141,8 @@ export abstract class KeySweep implements Sweep {
   }
 
   protected remove(key: Buffer): void {
-    const { parts, batch, counters } = this.pass;
-    if (counters.versionsRemoved % SAMPLED_ONE_IN === 0)
-      counters.bytesRemoved += SAMPLED_ONE_IN * (key.length + (parts.db.get(key)?.length ?? 0));
-    batch.delete(key);
-    counters.versionsRemoved++;
+    this.pass.batch.delete(key);
+    this.pass.counters.versionsRemoved++;
   }
 
   private visitAll(keys: readonly Buffer[]): Buffer | null {

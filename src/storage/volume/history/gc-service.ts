@@ -7,7 +7,6 @@ import { lastSegmentAt } from '../../../engine/control/state.js';
 import { DbError, errorMessage, isDbError } from '../../../base/errors.js';
 import type { LogStore } from '../../../engine/log/index.js';
 import { formatLsn, INVALID_LSN, lsn, type Lsn } from '../../../engine/lsn.js';
-import { BLCKSZ } from '../../../engine/page/constants.js';
 import { StepSize } from '../../../engine/pages/rocksdb/step-size.js';
 import type { PageStore } from '../../../engine/pages/store.js';
 import { RunningTime } from '../../../engine/pages/upkeep/retention.js';
@@ -398,12 +397,10 @@ export class GcService {
   private reclaimIfQuiet(): void {
     const { pages, now } = this.parts;
     if (pages.appliedLsn - this.busy.lsn > QUIET.bytes) this.busy = { atMs: now(), lsn: pages.appliedLsn };
-    const { passes, versionsRemoved, bytesRemoved } = this.vacuum.counters;
+    const { passes } = this.vacuum.counters;
     const isQuiet = now() - this.busy.atMs >= QUIET.intervals * this.config.intervalMs;
     if (!isQuiet || this.passing || passes === this.reclaimedPasses) return;
-    // The rows that were deleted before the volume was opened may all have been pages.
-    const rowBytes = versionsRemoved > 0 ? bytesRemoved / versionsRemoved : BLCKSZ;
-    if (pages.parts.db.reclaimWhenQuiet(rowBytes)) this.reclaimedPasses = passes;
+    if (pages.parts.db.reclaimWhenQuiet()) this.reclaimedPasses = passes;
   }
 
   private endPointInTime(): void {
