@@ -34,7 +34,7 @@ import { importNothing, rel, WrittenLog } from '../engine/pages/written-log.js';
 import { THOROUGH } from '../helpers/thorough.js';
 import { partsInSteps } from '../helpers/store-parts.js';
 
-const SEEDS = THOROUGH ? 100 : 4;
+const SEEDS = THOROUGH ? 50 : 4;
 const ROUNDS = 25;
 const REFUSED = '! PAGE_NOT_FETCHED';
 

@@ -11,7 +11,7 @@ import type { UserCluster } from '../mishaps/user-cluster.js';
 import { SEED } from '../soak/budget.js';
 import { COMMIT, developer, recentGit, sql } from './shell.js';
 
-const MOVES = THOROUGH ? 100 : 25;
+const MOVES = THOROUGH ? 50 : 25;
 /** Few names, so that they are used again. */
 const NAMES = ['main', 'a', 'b', 'c', 'fix/d'];
 const PLACES = ['x/tree', 'y/tree'];

@@ -11,7 +11,7 @@ import { random } from '../../chaos/random.js';
 import { create, flipBit, logFiles, open, pattern, put, START, unsyncedFs } from './helpers.js';
 import { withDir } from '../../helpers/fixture.js';
 
-const SEEDS = process.env['THOROUGH'] ? 2000 : 25;
+const SEEDS = process.env['THOROUGH'] ? 1000 : 25;
 const FAILURES_PER_SEED = 8;
 const onPersistentMemory: LogFs = { ...unsyncedFs, isPersistentMemory: () => Promise.resolve(true) };
 

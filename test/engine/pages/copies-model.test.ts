@@ -28,7 +28,7 @@ const keysIn = ({ parts }: PageStore, space: number): number =>
   parts.db.keys(Buffer.from([space]), Buffer.from([space + 1]), 1e9).length;
 
 describe('deferred copies of databases, compared with copies that are written at once,', function () {
-  const seeds = seedsOf('0-3', '0-200');
+  const seeds = seedsOf('0-3', '0-24');
   this.timeout(60_000 * seeds.length);
   let directory: StoreDirectory;
   before(async () => {

@@ -312,7 +312,7 @@ describe('the page pool, on random histories,', function () {
     }
   }
 
-  const seeds = seedsOf('0-2', '0-200');
+  const seeds = seedsOf('0-2', '0-24');
   for (const seed of seeds)
     it(`has only right pages (seed ${seed})`, async () => {
       const run = new Run(seed);

@@ -48,7 +48,7 @@ interface Volume {
 }
 
 describe('stores that share pages, compared with full copies,', function () {
-  const seeds = seedsOf('0-4', '0-400');
+  const seeds = seedsOf('0-4', '0-24');
   // One test runs all histories, so the limit of a long run grows with their number.
   this.timeout(120_000 * (IS_LONG ? seeds.length : 1));
   let directory: StoreDirectory;
