@@ -407,6 +407,11 @@ describe('a warm start', function () {
   );
 
   thorough('leaves out the changes of a shutdown whose WAL reached no quorum', async () => {
+    // A run that has, or began with, an unlogged table would wait for a quorum to store it.
+    await ask('primary', 'drop table loose');
+    await stop('primary');
+    await start('primary');
+    await check('primary');
     const client = await cluster.client();
     await client.query('set synchronous_commit = off');
     await write('primary', 'insert into small default values');

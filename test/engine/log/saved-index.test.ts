@@ -6,6 +6,7 @@ import assert from 'node:assert/strict';
 import fs from 'node:fs';
 import path from 'node:path';
 import { lsn } from '../../../src/engine/lsn.js';
+import type { LogFs } from '../../../src/engine/log/fs.js';
 import { recoverLog, type Recovered } from '../../../src/engine/log/recover.js';
 import type { LogStore } from '../../../src/engine/log/store.js';
 import { random } from '../../chaos/random.js';
@@ -42,6 +43,22 @@ async function sameWithout(dir: string, indexFile: string, when: string): Promis
   return some;
 }
 
+/**
+ * Loses some writes of the index, as a crash does. The others, and removals, end at once, because a store that the test
+ * has left behind must not change the files later.
+ */
+function losingIndexes(seed: number): LogFs {
+  const rnd = random(seed);
+  return {
+    ...unsyncedFs,
+    replaceFile: (file, bytes) =>
+      Promise.try(() => {
+        if (rnd() < 0.7) fs.writeFileSync(file, bytes);
+      }),
+    unlink: (file) => Promise.try(() => fs.unlinkSync(file)),
+  };
+}
+
 /** A WAL of several files, closed, and its index. */
 async function written(dir: string): Promise<{ log: string; indexFile: string }> {
   const [log, indexFile] = [path.join(dir, 'log'), path.join(dir, 'log.index')];
@@ -72,7 +89,12 @@ describe('the saved index of a WAL', function () {
         const rnd = random(seed);
         const below = (n: number): number => Math.floor(rnd() * n);
         const [log, indexFile] = [path.join(dir, 'log'), path.join(dir, 'log.index')];
-        const options = { indexFile, fileBytes: 5000 + below(20_000), fs: unsyncedFs, cacheBytes: 2000 };
+        const options = {
+          indexFile,
+          fileBytes: 5000 + below(20_000),
+          fs: losingIndexes(seed),
+          cacheBytes: 2000,
+        };
         let store: LogStore = await create(log, options);
         for (let step = 0; step < 150; step++) {
           const what = below(20);
