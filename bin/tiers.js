@@ -173,6 +173,8 @@ export const JOBS = {
       'test/psql/older-server.test.ts',
     ],
   }),
+  // It builds an old release, which needs the network and a C++ compiler.
+  'logical-update': tests('e2e/follow-logical-update.test'),
   'logical-sources': { ...SOAKS.logical, env: { SOURCES: '14:rds,15:supabase,16:cloud-sql' } },
   'logical-applications': program('logical/applications/run'),
   neon: program('api/neon'),
@@ -230,7 +232,7 @@ export const NIGHTLY = {
  * whole of what the nights take samples of. These parts have no budget.
  */
 export const BEFORE_RELEASE = Object.fromEntries(
-  `install package audit logical-versions logical-sources logical-applications neon
+  `install package audit logical-versions logical-update logical-sources logical-applications neon
    tools pgbouncer image-packages fabric arm64 systemd containers kubernetes alerts
    unchanged every-write chaos chaos-spread hosts postgres-19 redo-19 record-19`
     .split(/\s+/)

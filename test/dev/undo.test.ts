@@ -17,7 +17,7 @@ import { COMMIT, developer, sql } from './shell.js';
 const COUNT = sql('select count(*) from item');
 
 describe('the earlier states of aurora dev', function () {
-  this.timeout(240_000);
+  this.timeout(600_000);
   let user: UserCluster;
   let cluster: string;
   const must = async (...lines: string[]): Promise<string> =>

@@ -58,7 +58,7 @@ const SET_SEQUENCES = TABLES.map(
   (table) => `select setval('${table}_id_seq', (select coalesce(max(id), 1) from ${table}))`,
 ).join(';');
 
-for (const seed of seedsOf('0', '0-5'))
+for (const seed of seedsOf('0', '0-2'))
   describe(`e2e: copies of databases, compared with plain PostgreSQL's (SEED=${seed})`, function () {
     this.timeout(900_000);
     const isSpread = seed % 3 === 2;

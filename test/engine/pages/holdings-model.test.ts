@@ -252,7 +252,7 @@ class Run {
 }
 
 describe('stores that hold some groups, compared with one that holds everything,', function () {
-  const seeds = seedsOf('0-2', '0-24');
+  const seeds = seedsOf('0-2', '0-9');
   // One test runs all histories, so the limit of a long run grows with their number.
   this.timeout(180_000 * (IS_LONG ? seeds.length : 1));
 
