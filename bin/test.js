@@ -72,6 +72,7 @@ async function succeed(statuses) {
  * processors, and bin/test-workers.js adds one that only computes.
  */
 const JOBS = availableParallelism() + 1;
+const PARALLEL = ['--parallel', '--jobs', String(JOBS), '--reporter', './bin/test-reporter.js'];
 /**
  * Node.js's options of the workers, in place of those in .mocharc.json:
  * they run what `npm run typecheck` compiled, which spares them tsx's wrapper around each
@@ -215,7 +216,7 @@ if (tier === null) {
   const tests = step(
     'tests',
     bin('mocha'),
-    [...WORKERS, '--parallel', '--jobs', String(JOBS), ...hooks, ...given.slice(1), ...inOrder(tier)],
+    [...WORKERS, ...PARALLEL, ...hooks, ...given.slice(1), ...inOrder(tier)],
     {
       ...WITHOUT_AUTHORITIES,
       OA_TEST_MEMORY: memory,
