@@ -1,11 +1,11 @@
 /** The parts of logical following that need no server: visibility of transactions, patterns, and the statements for a dump's entries. */
 import assert from 'node:assert/strict';
 import { readFileSync } from 'node:fs';
-import type { Entry } from '../../src/compute/logical/archive.js';
-import { adapt, creation, removal } from '../../src/compute/logical/definitions.js';
+import type { Entry } from '../../src/compute/logical/schema/archive.js';
+import { adapt, creation, removal } from '../../src/compute/logical/schema/definitions.js';
 import { visibleIn } from '../../src/compute/logical/relay.js';
 import { matches, type Service } from '../../src/compute/logical/source/services.js';
-import { withoutColumnVersions } from '../../src/compute/logical/storage-settings.js';
+import { withoutColumnVersions } from '../../src/compute/logical/schema/storage-settings.js';
 import { LOGICAL_STATE_FILE, logicalNotice, logicalStateOf } from '../../src/engine/copies/logical-state.js';
 
 const BLANK = { id: 1, oid: 0, schema: 'public', name: 't', owner: 'app', isPostData: false, drop: '' };

@@ -5,10 +5,10 @@ import path from 'node:path';
 import { promisify } from 'node:util';
 import { pino } from 'pino';
 import { Connections } from '../../src/compute/logical/sessions/connections.js';
-import { adapt } from '../../src/compute/logical/definitions.js';
-import { dumpMain } from '../../src/compute/logical/dump.js';
-import { catalogOf } from '../../src/compute/logical/privileges.js';
-import { SchemaChange, wantedOf } from '../../src/compute/logical/schema.js';
+import { adapt } from '../../src/compute/logical/schema/definitions.js';
+import { dumpMain } from '../../src/compute/logical/schema/dump.js';
+import { catalogOf } from '../../src/compute/logical/schema/privileges.js';
+import { SchemaChange, wantedOf } from '../../src/compute/logical/schema/change.js';
 import { serviceOf } from '../../src/compute/logical/source/services.js';
 import { startPlainPostgres, type PlainPostgres } from '../helpers/plain-postgres.js';
 

@@ -4,7 +4,7 @@ import type { Guard } from '../../engine/copies/logical-state.js';
 import type { Trouble } from '../../engine/copies/table-positions.js';
 import { DbError, reworded } from '../../base/errors.js';
 import { parseLsn, type Lsn } from '../../engine/lsn.js';
-import type { Entry } from './archive.js';
+import type { Entry } from './schema/archive.js';
 import {
   isStreamed,
   readExcused,
@@ -14,15 +14,15 @@ import {
   type Scope,
 } from './source/catalog.js';
 import type { Connections } from './sessions/connections.js';
-import { adapt, digestOf, type Adapted } from './definitions.js';
-import { dumpSource } from './dump.js';
-import { withEnumOids } from './enums.js';
-import { withGuards } from './guards.js';
+import { adapt, digestOf, type Adapted } from './schema/definitions.js';
+import { dumpSource } from './schema/dump.js';
+import { withEnumOids } from './schema/enums.js';
+import { withGuards } from './schema/guards.js';
 import { alteredSince, readFingerprint, type Altered } from './source/fingerprint.js';
 import { requoted } from './source/keywords.js';
 import { stateOfLargeObjects, UNREADABLE_OBJECTS, type LargeObjects } from './large-objects.js';
-import { readRoles, type Roles } from './roles.js';
-import { wantedOf, type Wanted } from './schema.js';
+import { readRoles, type Roles } from './schema/roles.js';
+import { wantedOf, type Wanted } from './schema/change.js';
 import { readRights, type Rights } from './source/rights.js';
 import type { Session } from './sessions/session.js';
 import type { Settings } from './sessions/settings.js';

@@ -4,11 +4,11 @@ import type { Trouble } from '../../engine/copies/table-positions.js';
 import { formatLsn } from '../../engine/lsn.js';
 import type { Relation } from './source/catalog.js';
 import { withChecks } from './checks.js';
-import { dumpMain } from './dump.js';
+import { dumpMain } from './schema/dump.js';
 import { lackingExtensionRows } from './extension-rows.js';
 import type { Link } from './link.js';
 import { missingOf } from './refresh.js';
-import { SchemaChange } from './schema.js';
+import { SchemaChange } from './schema/change.js';
 import { compareTable, forEachTable, needsCopy, type Comparison } from './tables.js';
 
 /** A table that the source keeps locking or changing is tried so often. */

@@ -4,9 +4,9 @@
  * docs/architecture/logical.md has the argument.
  */
 import type { TablePosition } from '../../engine/copies/table-positions.js';
-import type { Entry } from './archive.js';
-import { catalogOf, withholding } from './privileges.js';
-import { READS_ALL } from './roles.js';
+import type { Entry } from './schema/archive.js';
+import { catalogOf, withholding } from './schema/privileges.js';
+import { READS_ALL } from './schema/roles.js';
 import { textArray, type Session } from './sessions/session.js';
 import { isStreamed, type Relation } from './source/catalog.js';
 import type { RelationRights, Rights } from './source/rights.js';

@@ -20,7 +20,7 @@ export interface Exclusions {
   readonly tables: readonly string[];
 }
 
-/** It keeps roles from an object that would decide by rows of different moments. See compute/logical/guards.ts. */
+/** It keeps roles from an object that would decide by rows of different moments. See compute/logical/schema/guards.ts. */
 export interface Guard {
   /** Names the object and the reason. */
   readonly line: string;

@@ -19,7 +19,7 @@ struct version {
     bool is_withheld;
 };
 
-/* withholding() of compute/logical/privileges.ts writes this list. */
+/* withholding() of compute/logical/schema/privileges.ts writes this list. */
 static bool is_withheld(const struct tuple *row, void *columns)
 {
     bool is_null;

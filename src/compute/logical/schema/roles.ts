@@ -1,6 +1,6 @@
 /** The source's roles with their memberships and settings, and the database's owner, privileges and settings. No passwords. */
-import { isServiceRole, type Scope } from './source/catalog.js';
-import { requoted } from './source/keywords.js';
+import { isServiceRole, type Scope } from '../source/catalog.js';
+import { requoted } from '../source/keywords.js';
 import {
   identifier,
   isRefusal,
@@ -9,7 +9,7 @@ import {
   sqlstate,
   textArray,
   type Session,
-} from './sessions/session.js';
+} from '../sessions/session.js';
 
 export const READS_ALL = 'pg_read_all_data';
 const DEPENDENT_OBJECTS = '2BP01';

@@ -3,15 +3,15 @@ import { constants } from 'node:buffer';
 import { execFile } from 'node:child_process';
 import path from 'node:path';
 import { promisify } from 'node:util';
-import { DbError, errorMessage } from '../../base/errors.js';
-import { serverEnvironment } from '../../base/daemon/environment.js';
-import { connectionString } from '../../pgwire/client/connection-string.js';
-import { sessionOptions } from '../../postgres/session-settings.js';
+import { DbError, errorMessage } from '../../../base/errors.js';
+import { serverEnvironment } from '../../../base/daemon/environment.js';
+import { connectionString } from '../../../pgwire/client/connection-string.js';
+import { sessionOptions } from '../../../postgres/session-settings.js';
 import { readArchive, type Entry } from './archive.js';
-import type { Scope } from './source/catalog.js';
-import { AT_MAIN, MAIN_SESSIONS, type Connections } from './sessions/connections.js';
-import { lendToDump } from './sessions/dump-session.js';
-import { identifier, type Side } from './sessions/session.js';
+import type { Scope } from '../source/catalog.js';
+import { AT_MAIN, MAIN_SESSIONS, type Connections } from '../sessions/connections.js';
+import { lendToDump } from '../sessions/dump-session.js';
+import { identifier, type Side } from '../sessions/session.js';
 import { splitStorageSettings, withoutColumnVersions } from './storage-settings.js';
 
 const OPTIONS = [

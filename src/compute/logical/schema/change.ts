@@ -4,14 +4,14 @@
  */
 import { setImmediate as turn } from 'node:timers/promises';
 import type { Logger } from 'pino';
-import { DbError } from '../../base/errors.js';
-import { inParallel } from '../../base/time/in-parallel.js';
+import { DbError } from '../../../base/errors.js';
+import { inParallel } from '../../../base/time/in-parallel.js';
 import type { Entry } from './archive.js';
-import { LANES, type Connections } from './sessions/connections.js';
+import { LANES, type Connections } from '../sessions/connections.js';
 import { creation, digestOf, isProperty, keyOf, labelOf, removal } from './definitions.js';
 import { ancestorsOf, attachment, descendantsOf, isInherited } from './inheritance.js';
 import { privilegeChanges, withholding, withholdingNew } from './privileges.js';
-import { isRefusal, isUndefined, reasonOf, sqlstate, type Session } from './sessions/session.js';
+import { isRefusal, isUndefined, reasonOf, sqlstate, type Session } from '../sessions/session.js';
 
 const FOREIGN_KEY_VIOLATION = '23503';
 const INSUFFICIENT_PRIVILEGE = '42501';

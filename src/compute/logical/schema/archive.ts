@@ -1,6 +1,6 @@
 /** Reads the table of contents of an archive in pg_dump's custom format, which has the statements of each object. */
 import { setImmediate as turn } from 'node:timers/promises';
-import { DbError } from '../../base/errors.js';
+import { DbError } from '../../../base/errors.js';
 
 export interface Entry {
   readonly id: number;

@@ -1,10 +1,10 @@
 /** The statements that create and remove the objects of a dump, and the few ways in which main's differ from the source's. */
 import { createHash } from 'node:crypto';
 import pg from 'pg';
-import { FOLLOWER_SLOT_PREFIX } from '../../engine/control/slots.js';
+import { FOLLOWER_SLOT_PREFIX } from '../../../engine/control/slots.js';
 import type { Entry } from './archive.js';
-import type { Scope } from './source/catalog.js';
-import { matches } from './source/services.js';
+import type { Scope } from '../source/catalog.js';
+import { matches } from '../source/services.js';
 import { STORAGE_SETTINGS } from './storage-settings.js';
 
 const { escapeIdentifier: identifier } = pg;

@@ -2,12 +2,12 @@
  * A policy, view or function that hides rows by looking into other tables is right only if all of them show one moment.
  * Where they do not, main refuses the query. Hiding the rows instead would be a wrong answer too.
  */
-import { someNames, type Guard } from '../../engine/copies/logical-state.js';
+import { someNames, type Guard } from '../../../engine/copies/logical-state.js';
 import type { Entry } from './archive.js';
 import { catalogOf, resetting, withholding } from './privileges.js';
-import { identifier, literal, type Session } from './sessions/session.js';
-import { isStreamed, type Relation } from './source/catalog.js';
-import { requoted } from './source/keywords.js';
+import { identifier, literal, type Session } from '../sessions/session.js';
+import { isStreamed, type Relation } from '../source/catalog.js';
+import { requoted } from '../source/keywords.js';
 
 const POLICY = 'aurora_follower_guard';
 

@@ -4,7 +4,7 @@
  */
 import type { Entry } from './archive.js';
 import { keyOf, removal } from './definitions.js';
-import { literal } from './sessions/session.js';
+import { literal } from '../sessions/session.js';
 
 const CATALOGS = {
   pg_class: { column: 'relacl', owner: 'relowner', privilege: 'SELECT' },

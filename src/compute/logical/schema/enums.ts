@@ -1,6 +1,6 @@
 /** An enum is hashed by the oids of its labels. So rows fit their hash partitions only if main has the source's oids. */
 import type { Entry } from './archive.js';
-import { identifier, literal, type Session } from './sessions/session.js';
+import { identifier, literal, type Session } from '../sessions/session.js';
 
 /**
  * If the source partitions any table by the hash of an enum, this appends statements to each CREATE TYPE that give its

@@ -1,7 +1,7 @@
 /** Partitions and child tables among the entries of a dump, and the constraints that they get from their parents. */
 import type { Entry } from './archive.js';
-import { identifier, literal, type Session } from './sessions/session.js';
-import type { Relation } from './source/catalog.js';
+import { identifier, literal, type Session } from '../sessions/session.js';
+import type { Relation } from '../source/catalog.js';
 
 type Entries = ReadonlyMap<number, Entry>;
 
