@@ -144,7 +144,8 @@ const HEADLINE = { program: 'bench/headline/run.ts', needsSysbench: true };
 /** All that `npm run test:long -- NAME` can run alone. */
 export const JOBS = {
   thorough: { env: THOROUGH, selection: 'thorough' },
-  'long-files': { env: THOROUGH, selection: 'long', needsSysbench: true },
+  'long-files': { selection: 'long', needsSysbench: true },
+  'long-thorough': { env: THOROUGH, selection: 'long', needsSysbench: true },
   'spread-files': { env: THOROUGH, selection: 'spread' },
   'postgres-17': { env: { PG_MAJOR: '17' }, selection: 'postgres-17' },
   'postgres-19': { env: { PG_MAJOR: '19' }, selection: 'postgres-19' },
@@ -234,7 +235,7 @@ export const NIGHTLY = {
 export const BEFORE_RELEASE = Object.fromEntries(
   `install package audit logical-versions logical-update logical-sources logical-applications neon
    tools pgbouncer image-packages fabric arm64 systemd containers kubernetes alerts
-   unchanged every-write chaos chaos-spread hosts postgres-19 redo-19 record-19`
+   unchanged long-thorough every-write chaos chaos-spread hosts postgres-19 redo-19 record-19`
     .split(/\s+/)
     .map((name) => [name, [{ jobs: [name] }]]),
 );

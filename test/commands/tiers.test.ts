@@ -96,9 +96,8 @@ describe('the tiers of tests', () => {
 
   it('run every job at night or before a release, and every test file with THOROUGH', () => {
     assert.deepEqual([...new Set(steps.map(({ name }) => name))].sort(), tiers.jobs.toSorted());
-    const thorough = filesOf(
-      steps.filter(({ name }) => !['postgres-17', 'postgres-19', 'pgbouncer', 'repeat'].includes(name)),
-    );
+    const ordinary = ['long-files', 'postgres-17', 'postgres-19', 'pgbouncer', 'repeat'];
+    const thorough = filesOf(steps.filter(({ name }) => !ordinary.includes(name)));
     assert.deepEqual(
       tiers.all.filter((file) => !thorough.includes(file)),
       [],
