@@ -1,5 +1,5 @@
 /** Collects the files that hosts need: this package, a user's modules, and the packages that either imports. */
-import { existsSync, readFileSync, realpathSync, statSync } from 'node:fs';
+import { existsSync, readdirSync, readFileSync, realpathSync, statSync } from 'node:fs';
 import path from 'node:path';
 import { packageRoot } from '../../src/base/package-root.js';
 import { referencesOf } from '../servers/user-modules.js';
@@ -48,6 +48,9 @@ export class Shipment {
       const files = found?.isDirectory() ? await filesBelow(entry) : found ? [entry] : [];
       for (const file of files) if (!OWN_UNUSED.test(file) && !UNUSED.test(file)) this.addFile(file);
     }
+    // The build puts packages there that the manifest does not name as dependencies.
+    const dist = path.join(this.root, 'dist');
+    for (const name of readdirSync(path.join(dist, 'node_modules'))) await this.addPackage(name, dist);
     await this.addDependencies(this.root, FOR_TERMINALS);
   }
 
