@@ -11,7 +11,7 @@ import { mustRun, type CliOptions } from '../commands/cli.js';
 import { eventually, TestCluster, type TestClusterOptions } from '../helpers/cluster.js';
 
 export interface Place {
-  readonly compute?: string;
+  readonly compute?: string | undefined;
   readonly database?: string;
 }
 
@@ -81,23 +81,24 @@ export class Family {
   }
 
   /** Waits until all its lenders lend. Only a miss has them asked again, so it reads absent blocks of a catalog. */
-  async untilLent(branch: string): Promise<void> {
+  async untilLent(branch: string, compute?: string): Promise<void> {
     let block = 0;
     await eventually(`the lenders of ${branch} lend`, async () => {
-      if ((await this.borrowing(branch)).lenders.every(({ obstacle }) => obstacle === null)) return true;
-      await this.value(branch, `select from pg_proc where ctid = '(${(block += 37) % 100},1)'`);
+      const { lenders } = await this.borrowing(branch, compute);
+      if (lenders.every(({ obstacle }) => obstacle === null)) return true;
+      await this.value(branch, `select from pg_proc where ctid = '(${(block += 37) % 100},1)'`, { compute });
       return false;
     });
   }
 
   /** Like value(), but fails unless the query borrows blocks. */
   async borrowed(branch: string, text: string, place: Place = {}): Promise<unknown> {
-    await this.untilLent(branch);
-    const before = (await this.borrowing(branch)).borrowedBytes;
+    await this.untilLent(branch, place.compute);
+    const before = (await this.borrowing(branch, place.compute)).borrowedBytes;
     const value = await this.value(branch, text, place);
     await eventually(
       `${branch} has borrowed`,
-      async () => (await this.borrowing(branch)).borrowedBytes > before,
+      async () => (await this.borrowing(branch, place.compute)).borrowedBytes > before,
       10_000,
     );
     return value;

@@ -36,7 +36,7 @@ describe('a compute beside its primary', function () {
 
   it('keeps what it has borrowed as a replica, also when it is promoted', async () => {
     await family.run('replica add r1');
-    assert.equal(await main(sum('t'), REPLICA), 0);
+    assert.equal(await family.borrowed('main', sum('t'), REPLICA), 0);
     const [first, size] = [await borrowed(), Number(await main("select pg_relation_size('t')"))];
     assert.ok(first > 0.9 * size, `${first} of ${size} bytes`);
     assert.equal(await main(sum('t'), REPLICA), 0);
@@ -54,7 +54,7 @@ describe('a compute beside its primary', function () {
     await main(`notify "aurora write buffers", '10000'`);
     await main(NOW);
     await family.run('replica add r1');
-    assert.equal(await main(sum('t'), REPLICA), ROWS / 1000);
+    assert.equal(await family.borrowed('main', sum('t'), REPLICA), ROWS / 1000);
     await compared();
   });
 
@@ -90,14 +90,15 @@ describe('a compute beside its primary', function () {
     })();
     try {
       for (const command of ['replica add r1', 'compute start r1', 'compute start r1']) {
-        await family.run(command, { keepCache: false });
+        // If the loan came late, prewarming would leave nothing to borrow.
+        await family.run(command, { keepCache: false, prewarmBytes: 0 });
         // The primary's files get ahead of the replica in blocks that its replay has not read.
         await main('select pg_wal_replay_pause()', REPLICA);
         const before = writes;
         firstId += ROWS / 5;
         await eventually('the primary writes its buffers', () => writes > before + 1);
-        for (const query of [sum('t'), BY_INDEX]) assert.equal(await main(query, REPLICA), 0);
-        assert.ok((await borrowed()) > 0);
+        assert.equal(await family.borrowed('main', sum('t'), REPLICA), 0);
+        assert.equal(await main(BY_INDEX, REPLICA), 0);
         await family.run('compute stop r1');
       }
       await family.run('compute start r1');
@@ -116,7 +117,6 @@ describe('a compute beside its primary', function () {
     await family.value('b', 'update t set n = 1 where id % 1000 = 0; checkpoint');
     await main('update t set n = 100 where id = 1500; checkpoint');
     await family.run('replica add r1 --branch b');
-    assert.equal(await family.value('b', sum('t'), REPLICA), ROWS / 1000);
-    assert.ok((await family.borrowing('b', 'r1')).borrowedBytes > 0);
+    assert.equal(await family.borrowed('b', sum('t'), REPLICA), ROWS / 1000);
   });
 });
