@@ -3,6 +3,7 @@ import assert from 'node:assert/strict';
 import {
   appendFileSync,
   cpSync,
+  promises,
   readdirSync,
   readFileSync,
   renameSync,
@@ -305,9 +306,32 @@ describe('storage: nodes that have dropped lost WAL while the only peer with it 
     await eventually('they have closed the branch without that WAL', () =>
       losers.every((id) => !node(id).volumes.find('dev') && node(id).branches.find('dev')!.row.lacksOldLog),
     );
-    await volume.start('n3', OPTIONS);
-    await eventually('they have it again', () =>
-      losers.every((id) => node(id).volumes.find('dev')?.log.startLsn === start),
-    );
+    // The peer returns while their routine checks list the branch's files, and find them unchanged.
+    const { promise: returned, resolve: onReturned } = Promise.withResolvers<void>();
+    const { readdir } = promises;
+    const unlisted = new Set(losers.map((id) => path.join(volume.node(id).dir, 'branches', 'dev')));
+    promises.readdir = (async (...args: Parameters<typeof readdir>) => {
+      if (unlisted.delete(String(args[0]))) await returned;
+      return readdir(...args);
+    }) as typeof readdir;
+    try {
+      await eventually('they list the files', () => unlisted.size === 0);
+      // With the short idle time, it could close the branch before the others have connected.
+      await volume.start('n3', { ...OPTIONS, branches: { idleMs: 60_000 } });
+      await eventually('they have noticed', () =>
+        losers.every((id) => node(id).branches.find('dev')!.files === 'changed'),
+      );
+    } finally {
+      promises.readdir = readdir;
+      onReturned();
+    }
+    for (const id of losers) {
+      const { volumes, branches } = node(id);
+      await eventually(
+        `${id} has it again`,
+        () => volumes.find('dev')?.log.startLsn === start || !branches.find('dev')!.row.lacksOldLog,
+      );
+      assert.equal(await volumes.with('dev', ({ log }) => log.startLsn), start);
+    }
   });
 });

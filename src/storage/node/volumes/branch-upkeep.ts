@@ -57,7 +57,10 @@ export class BranchUpkeep {
   private isForgetful: boolean;
   private woken = { atMs: -Infinity, ids: '' };
   private checks = 0;
-  private peersConnected = 0;
+  /** A peer that restarts between two checks has a new connection. */
+  private readonly seenConnections = new WeakSet<ConnectedPeer['client']>();
+  /** The number of checks that have found a new connection. */
+  private arrivals = 0;
   private readonly errors = new Map<string, string>();
   private readonly trimmer: HistoryTrimmer;
   private stopping = false;
@@ -139,9 +142,9 @@ export class BranchUpkeep {
           async () => void branches.save({ ...row, configuration }),
         );
     }
-    const { length: peersConnected } = this.parts.home.peers.connected;
-    const hasNewPeer = peersConnected > this.peersConnected;
-    this.peersConnected = peersConnected;
+    const { connected } = this.parts.home.peers;
+    const hasNewPeer = connected.some(({ client }) => !this.seenConnections.has(client));
+    for (const { client } of connected) this.seenConnections.add(client);
     if (hasNewPeer) this.lookAgain();
     void this.watched('recording the commits', () => this.recordCommits(hasNewPeer));
     void this.watched('regaining the votes', () => missingVotes.regain());
@@ -157,6 +160,7 @@ export class BranchUpkeep {
 
   /** A peer that has connected may have what no other had. */
   private lookAgain(): void {
+    this.arrivals += 1;
     for (const branch of this.parts.branches.ready)
       if (branch.row.condition?.isBeyondRepair || branch.row.lacksOldLog) branch.files = 'changed';
   }
@@ -187,10 +191,12 @@ export class BranchUpkeep {
       const { volumeId } = branch.row;
       const isOpened = await this.watched(`files of ${volumeId}`, () =>
         volumes.visit('files', volumeId, async (volume) => {
+          const { arrivals } = this;
           await this.recordConditions();
           // The next visit must not close it before the peers have connected.
           if (branch.row.lacksOldLog) await Promise.all([volumes.open(volumeId), this.openOnPeers([branch])]);
-          if (!isBeingRepaired(volume)) branch.files = 'complete';
+          // A peer that has connected meanwhile was not asked.
+          if (!isBeingRepaired(volume) && arrivals === this.arrivals) branch.files = 'complete';
         }),
       );
       if (isOpened && branch.files === 'changed') return;

@@ -339,6 +339,8 @@ export class Branches {
   async compareFiles(branch: Branch): Promise<void> {
     const { closings } = branch;
     const listing = await listingOf(this.directoriesOf(branch.row.volumeId));
+    // Something else has asked for an opening meanwhile.
+    if (branch.files === 'changed') return;
     // An open copy changes its files, and checks them itself.
     if (branch.files === 'complete' && (branch.listing === null || branch.closings !== closings)) return;
     branch.files = listing === (branch.listing ?? branch.row.listing) ? 'complete' : 'changed';
