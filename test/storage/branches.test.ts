@@ -636,9 +636,11 @@ describe('storage: branches', function () {
       for (const { id } of volume.nodes) keepNewestFileOf(id);
       for (const file of filesOf('next', '.sst')) rmSync(file);
     });
-    assert.deepEqual(opened, ['cut', 'next']);
+    // A peer may have n2 open the branch, and so its parent, before n2 has compared the parent's files.
+    const exceptParent = (ids: string[]): string[] => ids.filter((id) => id !== 'keep').sort();
+    assert.deepEqual(exceptParent(opened), ['cut', 'next']);
     await whole('next', at(1));
-    assert.deepEqual(await openedAfter(() => undefined), ['cut']);
+    assert.deepEqual(exceptParent(await openedAfter(() => undefined)), ['cut']);
     for (const tool of tools) await closed(tool, 'cut');
     for (const tool of tools) {
       const { lacksLogIn, beyondRepairIn } = await tool.status();
