@@ -112,9 +112,14 @@ async function runParts(parts, flags) {
     const log = (text) => (process.stdout.write(text), appendFileSync(file, text));
     const own = steps.filter((step) => step.part === part);
     const [begun, failedBefore] = [Date.now(), failed.length];
-    for (const { name, job, minutes, budget } of own) {
+    for (const { name, job, isHalf, minutes, budget } of own) {
       const soak = minutes === undefined ? {} : { MINUTES: minutes, SEED: seedOf(night) };
-      const again = `npm run test:long -- ${name}${soak.MINUTES ? ` --minutes ${minutes} --seed ${soak.SEED}` : ''}`;
+      const flags = soak.MINUTES
+        ? ` --minutes ${minutes} --seed ${soak.SEED}`
+        : isHalf
+          ? ` --night ${night}`
+          : '';
+      const again = `npm run test:long -- ${name}${flags}`;
       log(`\n==== ${part}, night ${night}: ${again}\n`);
       const stepBegun = Date.now();
       const isPassed = (await run(job, yes, { ...soak, OA_TEST_BUILT: '1' }, log)) === 0;

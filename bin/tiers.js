@@ -198,6 +198,8 @@ export const JOBS = {
  * minutes on two processors, is a soak's own time plus the `fixed` time of all else: starts, other cases and final checks.
  */
 const step = (names, fixed) => ({ jobs: names.split('|'), fixed });
+/** A selection that is too long for one night: its two halves take turns. */
+const half = (name, fixed) => ({ ...step(name, fixed), isHalf: true });
 const soak = (names, minutes, fixed) => ({
   jobs: names.split('|').map((name) => `soak-${name}`),
   fixed,
@@ -206,8 +208,8 @@ const soak = (names, minutes, fixed) => ({
 
 /** What runs each night, in four hours. */
 export const NIGHTLY = {
-  thorough: [step('thorough', 45)],
-  'long-files': [step('long-files', 40)],
+  thorough: [half('thorough', 45)],
+  'long-files': [half('long-files', 40)],
   'spread-files': [step('spread-files', 10)],
   'postgres-17': [step('postgres-17', 6)],
   // A test that fails by chance shows here, on code that CI has passed.
@@ -251,18 +253,19 @@ export const seedOf = (night) => createHash('sha256').update(String(night)).dige
 export function stepsOf(parts, { night, scale = 1, piece = 1, pieces = 1 }) {
   let turn = 0;
   return Object.entries(parts).flatMap(([part, steps]) =>
-    steps.flatMap(({ jobs, fixed = 0, soak }) => {
+    steps.flatMap(({ jobs, fixed = 0, soak, isHalf }) => {
       const name = jobs[night % jobs.length];
-      const job = JOBS[name];
+      const whole = JOBS[name];
+      const job = isHalf ? { ...whole, selection: `${whole.selection}:${(night % 2) + 1}/2` } : whole;
       if (job.selection && pieces > 1) {
         const selection = `${job.selection}:${piece}/${pieces}`;
         return testFiles(selection).length > 0
-          ? { part, name, job: { ...job, selection }, budget: fixed / pieces }
+          ? { part, name, job: { ...job, selection }, isHalf, budget: fixed / pieces }
           : [];
       }
       if (turn++ % pieces !== piece - 1) return [];
       const minutes = job.minutes && Number(((soak ?? job.minutes) * scale).toPrecision(3));
-      return { part, name, job, minutes, budget: fixed && fixed + (minutes ?? 0) };
+      return { part, name, job, isHalf, minutes, budget: fixed && fixed + (minutes ?? 0) };
     }),
   );
 }
@@ -360,15 +363,20 @@ const SELECTIONS = {
 };
 export const SELECTION_NAMES = Object.keys(SELECTIONS);
 
-/** Lists the test files of a selection, from the package's root. "all:2/5" is every fifth file, beginning with the second. */
+/**
+ * Lists the test files of a selection, from the package's root. "all:2/5" is every fifth file, beginning with the second,
+ * and "all:2/5:1/2" is half of those.
+ */
 export function testFiles(selection) {
-  const [name, piece = 1, count = 1] = selection.split(/[:/]/);
-  return readdirSync(path.join(ROOT, 'test'), { recursive: true })
+  const [name, ...pieces] = selection.split(':');
+  const files = readdirSync(path.join(ROOT, 'test'), { recursive: true })
     .filter((file) => file.endsWith('.test.ts'))
     .map((file) => `test/${file}`)
     .filter(SELECTIONS[name])
-    .sort()
-    .filter((_, index) => index % count === piece - 1);
+    .sort();
+  return pieces
+    .map((text) => text.split('/'))
+    .reduce((left, [piece, count = 1]) => left.filter((_, index) => index % count === piece - 1), files);
 }
 
 /** The test files that this one names, and which must therefore exist. */

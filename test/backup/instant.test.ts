@@ -21,6 +21,7 @@ import { S3Server } from '../helpers/s3-server.js';
 import { ShortHistory } from '../helpers/short-history.js';
 import { difference, logicalFingerprint } from '../helpers/sql-fingerprint.js';
 import { succeeded, useDirectory } from '../helpers/fixture.js';
+import { thorough } from '../helpers/thorough.js';
 
 const PASSPHRASE = 'correct horse';
 const SUM = 'select count(*)::int as n, sum(hashtext(big::text)) as sum from big';
@@ -151,113 +152,119 @@ describe('an instant restore', function () {
     assert.deepEqual(await pins(), []);
   });
 
-  it('fills a spread cluster through kills and a move of the backups, and then needs them no more', async () => {
-    const copy = await restored({ storageNodes: 4, copies: 3, striping: SMALL_STRIPES });
-    const { root } = copy.layout;
-    assert.equal((await pins()).length, 4);
-    assert.match((await aurora(['status', '-D', root])).stdout, /still depends on the backups in file:/);
-    await without(packOfBig, async () => {
-      await copy.start();
-      await copy.sql('create table late as select 1 as one');
-      await eventually('a fill that waits', async () => (await copy.status()).restoring!.problem);
-      const { status, stdout } = await aurora(['status', '-D', root, '--check']);
-      assert.equal(status, 1);
-      assert.match(
-        stdout,
-        /instant restore: \d+ % of \d+ pages are here\n.*\n {2}the fill waits: .*there is no packs/,
-      );
-      assert.match(
-        (await aurora(['top', '-D', root, '--once', '-i', '0.1'])).stdout,
-        /still depends on the backups/,
-      );
-      await copy.killStorage('1');
-      await copy.startStorage('1');
-      await copy.sql('drop table late');
-      // A node may be writing its pin.
-      const filter = (file: string): boolean => !path.basename(file).startsWith('.');
-      await fs.cp(backups, `${backups}.moved`, { recursive: true, filter });
-    });
-    const moved = packOfBig.replace(backups, `${backups}.moved`);
-    await without(backups, async () => {
-      const wrong = await aurora(['restore', `file://${scratch.dir}`, '--resume', '-D', root]);
-      assert.match(wrong.stderr, /there is no base\//);
-      await fs.rename(`${moved}.away`, moved);
-      await mustRun(['restore', `${url()}.moved`, '--resume', '-D', root]);
-      await filled(copy);
-      assert.deepEqual(await (await openCatalog(`${url()}.moved`, PASSPHRASE)).store.names(PINS), []);
-      await fs.rm(`${backups}.moved`, { recursive: true });
-      for (const { dir } of copy.storageNodes)
-        assert.equal(existsSync(path.join(dir, PAGE_SOURCE_FILE)), false);
-      await copy.killStorage('2');
-      await copy.stopPrimary();
-      await copy.eraseCompute();
-      await copy.start();
-      await assertSame(copy);
-      await copy.amcheck();
-    });
-  });
-
-  it('reports a server that does not answer, delays only the work that needs it, and takes a new location at once', async () => {
-    const server = await S3Server.start('backups');
-    try {
-      const store = await uploadTo(server);
-      const copy = await TestCluster.place();
-      copies.push(copy);
-      const env = { ...server.environment, AURORA_BACKUP_PASSPHRASE: PASSPHRASE };
-      const command = (...args: string[]): ReturnType<typeof aurora> =>
-        aurora([...args, '-D', copy.layout.root], { env });
-      const port = `--port=${(copy.port = await freePort())}`;
-      server.archived.add(`one/${path.relative(backups, packOfBig)}`);
-      const refused = await aurora(['restore', store.url, '--instant', '-D', copy.layout.root], {
-        env: { ...env, AWS_SESSION_TOKEN: 'token' },
+  thorough(
+    'fills a spread cluster through kills and a move of the backups, and then needs them no more',
+    async () => {
+      const copy = await restored({ storageNodes: 4, copies: 3, striping: SMALL_STRIPES });
+      const { root } = copy.layout;
+      assert.equal((await pins()).length, 4);
+      assert.match((await aurora(['status', '-D', root])).stdout, /still depends on the backups in file:/);
+      await without(packOfBig, async () => {
+        await copy.start();
+        await copy.sql('create table late as select 1 as one');
+        await eventually('a fill that waits', async () => (await copy.status()).restoring!.problem);
+        const { status, stdout } = await aurora(['status', '-D', root, '--check']);
+        assert.equal(status, 1);
+        assert.match(
+          stdout,
+          /instant restore: \d+ % of \d+ pages are here\n.*\n {2}the fill waits: .*there is no packs/,
+        );
+        assert.match(
+          (await aurora(['top', '-D', root, '--once', '-i', '0.1'])).stdout,
+          /still depends on the backups/,
+        );
+        await copy.killStorage('1');
+        await copy.startStorage('1');
+        await copy.sql('drop table late');
+        // A node may be writing its pin.
+        const filter = (file: string): boolean => !path.basename(file).startsWith('.');
+        await fs.cp(backups, `${backups}.moved`, { recursive: true, filter });
       });
-      assert.match(refused.stderr, /have a session token.*error: .* archive storage class/s);
-      server.archived.clear();
-      const made = succeeded(await command('restore', store.url, '--instant', port, '--storage-nodes=1'));
-      assert.match(made.stdout, /encrypted only if/);
-      assert.match((await command('start', '--redo-verify')).stderr, /redo_verify needs all pages/);
-      server.faults = [{ kind: 'away' }];
-      const { stdout, stderr } = await command('start', '-t', '3');
-      assert.match(stdout + stderr, /instant restore, which cannot be read: s3:/);
+      const moved = packOfBig.replace(backups, `${backups}.moved`);
+      await without(backups, async () => {
+        const wrong = await aurora(['restore', `file://${scratch.dir}`, '--resume', '-D', root]);
+        assert.match(wrong.stderr, /there is no base\//);
+        await fs.rename(`${moved}.away`, moved);
+        await mustRun(['restore', `${url()}.moved`, '--resume', '-D', root]);
+        await filled(copy);
+        assert.deepEqual(await (await openCatalog(`${url()}.moved`, PASSPHRASE)).store.names(PINS), []);
+        await fs.rm(`${backups}.moved`, { recursive: true });
+        for (const { dir } of copy.storageNodes)
+          assert.equal(existsSync(path.join(dir, PAGE_SOURCE_FILE)), false);
+        await copy.killStorage('2');
+        await copy.stopPrimary();
+        await copy.eraseCompute();
+        await copy.start();
+        await assertSame(copy);
+        await copy.amcheck();
+      });
+    },
+  );
 
-      server.faults = [{ kind: 'late', on: (_, key) => key.endsWith(path.relative(backups, packOfBig)) }];
-      copy.poll();
-      await eventually('the start', () => copy.sql('select').catch(() => null));
-      const begunMs = performance.now();
-      const settings = `set statement_timeout = '1s'; set max_parallel_workers_per_gather = 0;
+  thorough(
+    'reports a server that does not answer, delays only the work that needs it, and takes a new location at once',
+    async () => {
+      const server = await S3Server.start('backups');
+      try {
+        const store = await uploadTo(server);
+        const copy = await TestCluster.place();
+        copies.push(copy);
+        const env = { ...server.environment, AURORA_BACKUP_PASSPHRASE: PASSPHRASE };
+        const command = (...args: string[]): ReturnType<typeof aurora> =>
+          aurora([...args, '-D', copy.layout.root], { env });
+        const port = `--port=${(copy.port = await freePort())}`;
+        server.archived.add(`one/${path.relative(backups, packOfBig)}`);
+        const refused = await aurora(['restore', store.url, '--instant', '-D', copy.layout.root], {
+          env: { ...env, AWS_SESSION_TOKEN: 'token' },
+        });
+        assert.match(refused.stderr, /have a session token.*error: .* archive storage class/s);
+        server.archived.clear();
+        const made = succeeded(await command('restore', store.url, '--instant', port, '--storage-nodes=1'));
+        assert.match(made.stdout, /encrypted only if/);
+        assert.match((await command('start', '--redo-verify')).stderr, /redo_verify needs all pages/);
+        server.faults = [{ kind: 'away' }];
+        const { stdout, stderr } = await command('start', '-t', '3');
+        assert.match(stdout + stderr, /instant restore, which cannot be read: s3:/);
+
+        server.faults = [{ kind: 'late', on: (_, key) => key.endsWith(path.relative(backups, packOfBig)) }];
+        copy.poll();
+        await eventually('the start', () => copy.sql('select').catch(() => null));
+        const begunMs = performance.now();
+        const settings = `set statement_timeout = '1s'; set max_parallel_workers_per_gather = 0;
         set enable_seqscan = off; set enable_bitmapscan = off`;
-      await assert.rejects(copy.sql(`${settings}; ${SUM} where id > 0`), /still in the backups|timeout/);
-      assert.ok(performance.now() - begunMs < 30_000);
-      // The scan has more reads in progress than there are I/O workers.
-      const [scanner, other] = [await copy.client(), await copy.client()];
-      const method = async (): Promise<string | null> =>
-        (await other.query("select current_setting('io_method', true) as method")).rows[0].method;
-      const scan = assert.rejects(scanner.query(SUM), /still in the backups|terminat/);
-      scanner.on('error', () => undefined);
-      const to = scratch.path('new');
-      await fs.mkdir(to);
-      await copy.manager.backups.configure({ to: `file://${to}`, schedule: null });
-      await eventually('the report', async () =>
-        /sent no pack/.test((await copy.status()).restoring!.problem ?? ''),
-      );
-      const stalledMs = performance.now();
-      assert.equal((await other.query('select * from small')).rowCount, 99);
-      await other.query('select pg_terminate_backend(pid) from pg_stat_activity where query = $1', [SUM]);
-      await scan;
-      assert.ok(performance.now() - stalledMs < 30_000);
-      const { making, problem } = (await copy.status()).backup!;
-      assert.deepEqual([Boolean(making), problem], [true, null]);
-      succeeded(await command('restore', url(), '--resume'));
-      await filled(copy);
-      await eventually('the base backup', async () => (await copy.status()).backup!.base);
-      await eventually('the use of I/O workers', async () => (await method()) !== 'sync');
-      assert.deepEqual((await other.query(SUM)).rows, expected.sum);
-      await other.end();
-      assert.deepEqual(await copy.sql(SUM), expected.sum);
-    } finally {
-      await server.close();
-    }
-  });
+        await assert.rejects(copy.sql(`${settings}; ${SUM} where id > 0`), /still in the backups|timeout/);
+        assert.ok(performance.now() - begunMs < 30_000);
+        // The scan has more reads in progress than there are I/O workers.
+        const [scanner, other] = [await copy.client(), await copy.client()];
+        const method = async (): Promise<string | null> =>
+          (await other.query("select current_setting('io_method', true) as method")).rows[0].method;
+        const scan = assert.rejects(scanner.query(SUM), /still in the backups|terminat/);
+        scanner.on('error', () => undefined);
+        const to = scratch.path('new');
+        await fs.mkdir(to);
+        await copy.manager.backups.configure({ to: `file://${to}`, schedule: null });
+        await eventually('the report', async () =>
+          /sent no pack/.test((await copy.status()).restoring!.problem ?? ''),
+        );
+        const stalledMs = performance.now();
+        assert.equal((await other.query('select * from small')).rowCount, 99);
+        await other.query('select pg_terminate_backend(pid) from pg_stat_activity where query = $1', [SUM]);
+        await scan;
+        assert.ok(performance.now() - stalledMs < 30_000);
+        const { making, problem } = (await copy.status()).backup!;
+        assert.deepEqual([Boolean(making), problem], [true, null]);
+        succeeded(await command('restore', url(), '--resume'));
+        await filled(copy);
+        await eventually('the base backup', async () => (await copy.status()).backup!.base);
+        await eventually('the use of I/O workers', async () => (await method()) !== 'sync');
+        assert.deepEqual((await other.query(SUM)).rows, expected.sum);
+        await other.end();
+        assert.deepEqual(await copy.sql(SUM), expected.sum);
+      } finally {
+        await server.close();
+      }
+    },
+  );
 
   it('continues the fill where it was after a server has answered 503, and fetches nothing twice', async () => {
     const server = await S3Server.start('backups');
@@ -284,7 +291,7 @@ describe('an instant restore', function () {
     }
   });
 
-  it('is reported on other hosts while the last node that lacks pages is down', async () => {
+  thorough('is reported on other hosts while the last node that lacks pages is down', async () => {
     const copy = await restored({ storageNodes: 2, target: { kind: 'base' } });
     const { dir } = copy.storageNodes[1]!;
     const source = loadPageSource(dir)!;
@@ -304,7 +311,7 @@ describe('an instant restore', function () {
     await eventually('the end of the fill', async () => (await lacking()) === undefined);
   });
 
-  it('forgets a read that failed, and the pin and the key of a node that was removed', async () => {
+  thorough('forgets a read that failed, and the pin and the key of a node that was removed', async () => {
     const copy = await restored({ storageNodes: 2 });
     const { dir } = copy.storageNodes[1]!;
     await without(packOfBig, async () => {
@@ -317,7 +324,7 @@ describe('an instant restore', function () {
     assert.equal((await copy.status()).computes[0]!.problem, null);
   });
 
-  it('does without a lost pack when main and all branches have dropped its table', async () => {
+  thorough('does without a lost pack when main and all branches have dropped its table', async () => {
     const copy = await restored({});
     const short = new ShortHistory(copy.layout.root);
     await without(packOfBig, async () => {

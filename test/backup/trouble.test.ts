@@ -155,69 +155,75 @@ describe('when backups run into trouble,', function () {
     assert.deepEqual([oldest!.end >= committed, gaps()], [true, []]);
   });
 
-  it('an unreachable store blocks no commit and fills no disk, and a new base backup follows the gap', async () => {
-    // The store stays away until all commits have returned.
-    server.faults = [{ kind: 'away' }];
-    for (let i = 0; i < 36; i++) {
-      // Mostly WAL that changes no pages: only its amount matters here.
-      await cluster.sql(`insert into item values (${i}, 'while it is away');
+  thorough(
+    'an unreachable store blocks no commit and fills no disk, and a new base backup follows the gap',
+    async () => {
+      // The store stays away until all commits have returned.
+      server.faults = [{ kind: 'away' }];
+      for (let i = 0; i < 36; i++) {
+        // Mostly WAL that changes no pages: only its amount matters here.
+        await cluster.sql(`insert into item values (${i}, 'while it is away');
         select pg_logical_emit_message(true, 'filler', repeat(md5('${i}'), 85000))`);
-    }
-    const {
-      problem,
-      archivedLsn,
-      base: known,
-    } = await eventually('status tells', async () => {
-      const report = await backup();
-      return report.problem !== null && report;
-    });
-    assert.ok(known, 'the base that there is');
-    assert.match(problem!, /cannot be reached/);
-    const reached = parseLsn(archivedLsn!);
-    await eventually('log goes although it is not archived', async () =>
-      cluster.withNode('1', async (node) => (await node.status()).logStart > reached),
-    );
-    server.faults = [];
-    const { base } = await eventually(
-      'a new base, and no problem',
-      async () => {
+      }
+      const {
+        problem,
+        archivedLsn,
+        base: known,
+      } = await eventually('status tells', async () => {
         const report = await backup();
-        return report.problem === null && parseLsn(report.base?.lsn ?? '0/0') > reached && report;
-      },
-      3 * PATIENCE_MS,
-    );
-    await archived('all is archived', await end());
-    const rows = await cluster.sql('select count(*)::int as n from item');
-    const catalog = await openCatalog(`s3://${server.bucket}/x`, null);
-    const all = await restorable(catalog);
-    assert.equal(all.at(-1)!.base.id, base!.id);
-    assert.ok(all[0]!.end < all.at(-1)!.base.lsn, 'the gap is known');
-    copy = await TestCluster.place();
-    const root = copy.layout.root;
-    copy.port = await freePort();
-    await restoreCluster({ root, port: copy.port, storageNodes: 1, catalog, target: { kind: 'latest' } });
-    copy.poll();
-    await startCluster({ root, timeoutMs: PATIENCE_MS, wait: true, settings: {} });
-    assert.deepEqual(await copy.sql('select count(*)::int as n from item'), rows);
-    await copy.amcheck();
-  });
+        return report.problem !== null && report;
+      });
+      assert.ok(known, 'the base that there is');
+      assert.match(problem!, /cannot be reached/);
+      const reached = parseLsn(archivedLsn!);
+      await eventually('log goes although it is not archived', async () =>
+        cluster.withNode('1', async (node) => (await node.status()).logStart > reached),
+      );
+      server.faults = [];
+      const { base } = await eventually(
+        'a new base, and no problem',
+        async () => {
+          const report = await backup();
+          return report.problem === null && parseLsn(report.base?.lsn ?? '0/0') > reached && report;
+        },
+        3 * PATIENCE_MS,
+      );
+      await archived('all is archived', await end());
+      const rows = await cluster.sql('select count(*)::int as n from item');
+      const catalog = await openCatalog(`s3://${server.bucket}/x`, null);
+      const all = await restorable(catalog);
+      assert.equal(all.at(-1)!.base.id, base!.id);
+      assert.ok(all[0]!.end < all.at(-1)!.base.lsn, 'the gap is known');
+      copy = await TestCluster.place();
+      const root = copy.layout.root;
+      copy.port = await freePort();
+      await restoreCluster({ root, port: copy.port, storageNodes: 1, catalog, target: { kind: 'latest' } });
+      copy.poll();
+      await startCluster({ root, timeoutMs: PATIENCE_MS, wait: true, settings: {} });
+      assert.deepEqual(await copy.sql('select count(*)::int as n from item'), rows);
+      await copy.amcheck();
+    },
+  );
 
-  it('the status says so if no node has the WAL, and a base backup follows in the next segment', async () => {
-    const before = gaps();
-    await loseWal(3);
-    await eventually('status tells', async () => /waits for/.test((await backup()).problem ?? ''));
-    assert.deepEqual(gaps(), before);
-    await eventually('status names the way out', async () =>
-      (await cluster.status()).shortfalls?.some((line) =>
-        line.endsWith('aurora export --branch main -D NEW_DIRECTORY'),
-      ),
-    );
-    const lost = await end();
-    await cluster.sql('select pg_switch_wal()');
-    await cluster.sql('insert into item values (0)');
-    await eventually('a new base, and no problem', async () => {
-      const { problem, base } = await backup();
-      return problem === null && parseLsn(base?.lsn ?? '0/0') > lost;
-    });
-  });
+  thorough(
+    'the status says so if no node has the WAL, and a base backup follows in the next segment',
+    async () => {
+      const before = gaps();
+      await loseWal(3);
+      await eventually('status tells', async () => /waits for/.test((await backup()).problem ?? ''));
+      assert.deepEqual(gaps(), before);
+      await eventually('status names the way out', async () =>
+        (await cluster.status()).shortfalls?.some((line) =>
+          line.endsWith('aurora export --branch main -D NEW_DIRECTORY'),
+        ),
+      );
+      const lost = await end();
+      await cluster.sql('select pg_switch_wal()');
+      await cluster.sql('insert into item values (0)');
+      await eventually('a new base, and no problem', async () => {
+        const { problem, base } = await backup();
+        return problem === null && parseLsn(base?.lsn ?? '0/0') > lost;
+      });
+    },
+  );
 });

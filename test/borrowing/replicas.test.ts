@@ -2,6 +2,7 @@
 import assert from 'node:assert/strict';
 import { eventually } from '../helpers/cluster.js';
 import { Family, NOW, QUIET, sum, table, type Place } from './family.js';
+import { THOROUGH } from '../helpers/thorough.js';
 
 const ROWS = 20_000;
 const REPLICA = { compute: 'r1' };
@@ -89,7 +90,10 @@ describe('a compute beside its primary', function () {
       }
     })();
     try {
-      for (const command of ['replica add r1', 'compute start r1', 'compute start r1']) {
+      for (const command of [
+        'replica add r1',
+        ...(THOROUGH ? ['compute start r1', 'compute start r1'] : []),
+      ]) {
         // If the loan came late, prewarming would leave nothing to borrow.
         await family.run(command, { keepCache: false, prewarmBytes: 0 });
         // The primary's files get ahead of the replica in blocks that its replay has not read.

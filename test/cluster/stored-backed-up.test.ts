@@ -12,6 +12,7 @@ import { aurora } from '../commands/cli.js';
 import { PATIENCE_MS } from '../helpers/cluster.js';
 import { unpackCluster } from '../helpers/stored-cluster.js';
 import { tempDirectory } from '../helpers/fixture.js';
+import { thorough } from '../helpers/thorough.js';
 
 const DAY_MS = 86_400_000;
 const ITEMS = ['psql', 'postgres', '-XAtc', `select string_agg(v, ' ' order by id) from item`];
@@ -94,7 +95,7 @@ for (const { name, storedFormat, unlogged } of STORED)
       assert.equal(await run(root, 'psql', 'postgres', '-XAtc', 'select count(*) from scratch'), unlogged);
     });
 
-    it('continues its backups with their settings', async () => {
+    (name === STORED.at(-1)!.name ? it : thorough)('continues its backups with their settings', async () => {
       await run(root, 'backup', 'configure', '--to', url, '--take-over');
       assert.match(await run(root, 'backup', 'show'), /base every +4(\.0)? GB of WAL/);
       await run(root, 'psql', 'postgres', '-c', `insert into item values (1000, 'continued')`);
@@ -103,25 +104,28 @@ for (const { name, storedFormat, unlogged } of STORED)
     });
 
     if (name === STORED.at(-1)!.name)
-      it('takes a base backup that reuses packs with gzip, and keeps those when the earlier one expires', async () => {
-        // The take-over has raised the format. Without one, the node must do so.
-        const { store, volume } = await openCatalog(url, null);
-        await store.objects.put(VOLUME_OBJECT, Buffer.from(JSON.stringify({ ...volume, format: 1 })));
-        await run(root, 'start');
-        await run(root, 'backup', 'start', '--wait');
-        await run(root, 'stop');
-        assert.equal((await openCatalog(url, null)).volume.format, 2, 'earlier releases refuse them now');
-        const before = idsAmong(await store.names(BASES));
-        const now = new Date(Date.now() + 2 * DAY_MS);
-        assert.equal(
-          (await applyRetention(store, volume, { retentionMs: DAY_MS, now })).bases,
-          before.length - 1,
-        );
-        const newest = await readManifest(store, before.at(-1)!);
-        const files = (await readPacks(store, newest)).map((pack) => store.has(pack.name));
-        const suffixes = (await Promise.all(files)).map((file) => path.extname(file!.name));
-        assert.deepEqual(new Set(suffixes), new Set(['.gz', '.zst']));
-        await run(root, 'backup', 'verify', '--all', url);
-        assert.equal(await restored('--instant'), 'first archived last continued');
-      });
+      thorough(
+        'takes a base backup that reuses packs with gzip, and keeps those when the earlier one expires',
+        async () => {
+          // The take-over has raised the format. Without one, the node must do so.
+          const { store, volume } = await openCatalog(url, null);
+          await store.objects.put(VOLUME_OBJECT, Buffer.from(JSON.stringify({ ...volume, format: 1 })));
+          await run(root, 'start');
+          await run(root, 'backup', 'start', '--wait');
+          await run(root, 'stop');
+          assert.equal((await openCatalog(url, null)).volume.format, 2, 'earlier releases refuse them now');
+          const before = idsAmong(await store.names(BASES));
+          const now = new Date(Date.now() + 2 * DAY_MS);
+          assert.equal(
+            (await applyRetention(store, volume, { retentionMs: DAY_MS, now })).bases,
+            before.length - 1,
+          );
+          const newest = await readManifest(store, before.at(-1)!);
+          const files = (await readPacks(store, newest)).map((pack) => store.has(pack.name));
+          const suffixes = (await Promise.all(files)).map((file) => path.extname(file!.name));
+          assert.deepEqual(new Set(suffixes), new Set(['.gz', '.zst']));
+          await run(root, 'backup', 'verify', '--all', url);
+          assert.equal(await restored('--instant'), 'first archived last continued');
+        },
+      );
   });

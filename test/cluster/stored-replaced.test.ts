@@ -13,6 +13,7 @@ import { aurora } from '../commands/cli.js';
 import { PATIENCE_MS } from '../helpers/cluster.js';
 import { tempDirectory } from '../helpers/fixture.js';
 import { unpackCluster } from '../helpers/stored-cluster.js';
+import { thorough } from '../helpers/thorough.js';
 
 const ROWS = `select string_agg(v, ' ' order by id) from item`;
 
@@ -98,7 +99,7 @@ describe('branches whose volumes 2430d8e2 has replaced', function () {
     }
   });
 
-  it('are reset from their parents, with their settings and their init SQL', async () => {
+  thorough('are reset from their parents, with their settings and their init SQL', async () => {
     await run('branch', 'reset', 'child');
     assert.equal(await rows('child'), 'first upgraded restored again');
     await run('branch', 'reset', 'staging', '--preserve-under-name', 'staging_again');

@@ -12,6 +12,7 @@ import { freeze } from '../helpers/freeze.js';
 import { PROGRAM, aurora, mustRun, processesWith, type CliOptions, type CliResult } from './cli.js';
 import { assertFailed, runCases, type Cases } from './error-case.js';
 import { succeeded, useDirectory } from '../helpers/fixture.js';
+import { thorough } from '../helpers/thorough.js';
 
 const NOBODY = 65534;
 
@@ -137,28 +138,31 @@ describe('commands on a running cluster, given invalid input or interrupted,', f
     assert.deepEqual(await processesWith(directory), []);
   });
 
-  it('say that a new replica waits for a transaction with many subtransactions, and continue once that has ended', async () => {
-    const busy = await cluster.client();
-    await busy.query('create table sub (n int)');
-    await busy.query('begin');
-    await busy.query(
-      'do $$ begin for i in 1..200 loop begin insert into sub values (i); exception when others then raise; end; end loop; end $$',
-    );
-    await cluster.sql('checkpoint');
-    const waits = /^compute "r1" waits for transactions of the primary to end/m;
-    let ended: Promise<unknown> | null = null;
-    const added = await mustRun(['replica', 'add', 'r1', '-t', '120'], {
-      ...here(),
-      onOutput: (text) => {
-        if (waits.test(text)) ended ??= busy.query('commit');
-      },
-    });
-    assert.match(added, waits);
-    await ended;
-    await mustRun(['replica', 'remove', 'r1'], here());
-  });
+  thorough(
+    'say that a new replica waits for a transaction with many subtransactions, and continue once that has ended',
+    async () => {
+      const busy = await cluster.client();
+      await busy.query('create table sub (n int)');
+      await busy.query('begin');
+      await busy.query(
+        'do $$ begin for i in 1..200 loop begin insert into sub values (i); exception when others then raise; end; end loop; end $$',
+      );
+      await cluster.sql('checkpoint');
+      const waits = /^compute "r1" waits for transactions of the primary to end/m;
+      let ended: Promise<unknown> | null = null;
+      const added = await mustRun(['replica', 'add', 'r1', '-t', '120'], {
+        ...here(),
+        onOutput: (text) => {
+          if (waits.test(text)) ended ??= busy.query('commit');
+        },
+      });
+      assert.match(added, waits);
+      await ended;
+      await mustRun(['replica', 'remove', 'r1'], here());
+    },
+  );
 
-  it('say what a start that timed out waits for, and let it continue', async () => {
+  thorough('say what a start that timed out waits for, and let it continue', async () => {
     await mustRun(['compute', 'stop', 'primary'], here());
     const stopped = (await cluster.status()).storage.slice(1).map(({ pid }) => pid!);
     try {
@@ -214,7 +218,7 @@ describe('commands on a running cluster, given invalid input or interrupted,', f
     );
   });
 
-  it('bring up all replicas that are added side by side', async () => {
+  thorough('bring up all replicas that are added side by side', async () => {
     const names = ['r1', 'r2', 'r3'];
     const added = await Promise.all(names.map((name) => aurora(['replica', 'add', name], here())));
     for (const result of added) succeeded(result);

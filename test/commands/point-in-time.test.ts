@@ -16,6 +16,7 @@ import { withStorageSettings } from '../helpers/storage-settings.js';
 import { freeze } from '../helpers/freeze.js';
 import { aurora, type CliResult } from './cli.js';
 import { printOnFailure, succeeded } from '../helpers/fixture.js';
+import { thorough } from '../helpers/thorough.js';
 
 const MIB = 1024 * 1024;
 /** History is removed after 4 MiB of WAL, unless a lease holds it. */
@@ -181,7 +182,7 @@ describe('among the point-in-time commands,', function () {
     await tidy();
   });
 
-  it('a compute whose history is gone reports that to its sessions, and ends', async () => {
+  thorough('a compute whose history is gone reports that to its sessions, and ends', async () => {
     await said(run(['compute', 'start', 'old', '--as-of', 'now']));
     const [{ pid, port }] = (await cluster.status()).past as [ComputeReport];
     const client = new pg.Client({ host: cluster.socketDir, port, user: 'postgres', database: 'postgres' });

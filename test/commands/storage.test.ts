@@ -19,6 +19,7 @@ import { StorageClient } from '../../src/net/storage-client.js';
 import { eventually } from '../helpers/cluster.js';
 import { aurora, mustRun, processesWith } from './cli.js';
 import { succeeded, useDirectory } from '../helpers/fixture.js';
+import { thorough } from '../helpers/thorough.js';
 
 /**
  * Another host, as far as one machine can be one: only this address of the loopback network is listened on.
@@ -212,18 +213,21 @@ describe('aurora storage', function () {
     await ok('createdb', 'without_far');
   });
 
-  it('keeps the time at which history begins over a crash, after the only node was replaced', async () => {
-    await ok('stop', '-m', 'immediate');
-    root = temp.path('single');
-    const ask = async (sql: string, ...more: string[]): Promise<string> =>
-      (await ok('psql', ...more, '-XAtc', sql, 'postgres')).trim();
-    await ok('initdb', '-p', String(await freePort()), '--storage-nodes', '1', '-A', 'trust');
-    await ok('start');
-    await ask('create table t as select 1 as n');
-    await ok('storage', 'replace', '1', '2', '--delete-data');
-    const moment = await ask('select now()');
-    await ask('update t set n = 2');
-    await ok('restart', '-m', 'immediate');
-    assert.equal(await ask('select n from t', '--as-of', moment), '1');
-  });
+  thorough(
+    'keeps the time at which history begins over a crash, after the only node was replaced',
+    async () => {
+      await ok('stop', '-m', 'immediate');
+      root = temp.path('single');
+      const ask = async (sql: string, ...more: string[]): Promise<string> =>
+        (await ok('psql', ...more, '-XAtc', sql, 'postgres')).trim();
+      await ok('initdb', '-p', String(await freePort()), '--storage-nodes', '1', '-A', 'trust');
+      await ok('start');
+      await ask('create table t as select 1 as n');
+      await ok('storage', 'replace', '1', '2', '--delete-data');
+      const moment = await ask('select now()');
+      await ask('update t set n = 2');
+      await ok('restart', '-m', 'immediate');
+      assert.equal(await ask('select n from t', '--as-of', moment), '1');
+    },
+  );
 });

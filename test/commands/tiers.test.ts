@@ -150,7 +150,7 @@ describe('the tiers of tests', () => {
   });
 
   it('are run by CI, by the nightly workflow and before a release', () => {
-    assert.match(read('.ci/run'), /^npm test\nnpm run test:rest$/m);
+    assert.match(read('.ci/run'), /^npm test\n(#.*\n)*OA_TEST_BUILT=1 npm run test:rest$/m);
     assert.match(
       read('.github/workflows/long.yml'),
       /schedule:[^]*jobs\.js long --list[^]*npm run test:long -- /,

@@ -9,6 +9,7 @@ import { processOf, signalTo } from '../../src/base/daemon/signals.js';
 import { eventually } from '../helpers/cluster.js';
 import type { UserCluster } from '../mishaps/user-cluster.js';
 import { COMMIT, developer, sql } from './shell.js';
+import { thorough } from '../helpers/thorough.js';
 
 const TABLES = sql(
   "select string_agg(tablename, ' ' order by tablename) from pg_tables where schemaname = 'public'",
@@ -115,19 +116,22 @@ describe('aurora dev', function () {
     assert.ok(bytes! > branches.reduce((sum, one) => sum + one.bytes!, 0));
   });
 
-  it("takes no sibling for a parent, and no other work tree's .env or database for its own", async () => {
-    const ahead = 'git update-ref refs/remotes/origin/live $(git commit-tree -p live -m third live^{tree})';
-    await must(
-      'shop',
-      `${ahead} && git worktree add -qb one ../one origin/live && git worktree add -qb two ../two origin/live`,
-    );
-    await must('one', sql('create table of_one ()'));
-    assert.equal(await must('two', TABLES), 'item');
-    const linked = await user.run('cd two && ln -s ../shop/.env && aurora dev --write-env .env');
-    assert.match(linked.stderr, /a link into the work tree ".*shop"/);
-    await must('one', 'git worktree remove -f ../two && git branch -M two && aurora dev prune');
-    assert.equal(await must('one', TABLES), 'item of_one');
-  });
+  thorough(
+    "takes no sibling for a parent, and no other work tree's .env or database for its own",
+    async () => {
+      const ahead = 'git update-ref refs/remotes/origin/live $(git commit-tree -p live -m third live^{tree})';
+      await must(
+        'shop',
+        `${ahead} && git worktree add -qb one ../one origin/live && git worktree add -qb two ../two origin/live`,
+      );
+      await must('one', sql('create table of_one ()'));
+      assert.equal(await must('two', TABLES), 'item');
+      const linked = await user.run('cd two && ln -s ../shop/.env && aurora dev --write-env .env');
+      assert.match(linked.stderr, /a link into the work tree ".*shop"/);
+      await must('one', 'git worktree remove -f ../two && git branch -M two && aurora dev prune');
+      assert.equal(await must('one', TABLES), 'item of_one');
+    },
+  );
 
   it('has the same URL and data after a reboot, a cleaning and a move', async () => {
     const url = await must('shop', 'git switch -q vat && aurora dev');
@@ -140,23 +144,26 @@ describe('aurora dev', function () {
     assert.equal(await must('store', `${TABLES} && aurora dev`), `item price\n${url}`);
   });
 
-  it("keeps a copy of the repository apart, which can start from another cluster's branch", async () => {
-    const [{ cluster }] = (await projects()) as [DevProject];
-    assert.match(
-      (await user.run('cp -r store copy && cd copy && aurora dev prune')).stderr,
-      /has no databases/,
-    );
-    await must('copy', `aurora dev attach ${cluster} --parent git/vat && git switch -q live`);
-    assert.equal(await must('copy', `${sql('drop table item')} && ${TABLES}`), 'price');
-    await must('copy', `${sql('create unlogged table job as select 7')} && aurora dev reset --empty`);
-    assert.doesNotMatch(await must('copy', 'aurora dev undo'), /other programs/);
-    assert.equal(await must('copy', sql('table job')), '7');
-    assert.match(
-      await must('copy', 'aurora dev destroy --force 2>&1'),
-      /^aurora dev: branch "git-\w+\/live" deleted\nall/,
-    );
-    assert.equal(await must('store', TABLES), 'item price');
-  });
+  thorough(
+    "keeps a copy of the repository apart, which can start from another cluster's branch",
+    async () => {
+      const [{ cluster }] = (await projects()) as [DevProject];
+      assert.match(
+        (await user.run('cp -r store copy && cd copy && aurora dev prune')).stderr,
+        /has no databases/,
+      );
+      await must('copy', `aurora dev attach ${cluster} --parent git/vat && git switch -q live`);
+      assert.equal(await must('copy', `${sql('drop table item')} && ${TABLES}`), 'price');
+      await must('copy', `${sql('create unlogged table job as select 7')} && aurora dev reset --empty`);
+      assert.doesNotMatch(await must('copy', 'aurora dev undo'), /other programs/);
+      assert.equal(await must('copy', sql('table job')), '7');
+      assert.match(
+        await must('copy', 'aurora dev destroy --force 2>&1'),
+        /^aurora dev: branch "git-\w+\/live" deleted\nall/,
+      );
+      assert.equal(await must('store', TABLES), 'item price');
+    },
+  );
 
   it('deletes the cluster of a deleted repository, but only when that is confirmed', async () => {
     await must('.', 'rm -rf store');

@@ -11,7 +11,7 @@ import type { UserCluster } from '../mishaps/user-cluster.js';
 import { SEED } from '../soak/budget.js';
 import { COMMIT, developer, recentGit, sql } from './shell.js';
 
-const MOVES = THOROUGH ? 50 : 25;
+const MOVES = THOROUGH ? 50 : 6;
 /** Few names, so that they are used again. */
 const NAMES = ['main', 'a', 'b', 'c', 'fix/d'];
 const PLACES = ['x/tree', 'y/tree'];
@@ -237,7 +237,7 @@ class Walk {
 }
 
 describe('aurora dev under random moves', function () {
-  this.timeout(MOVES * 20_000);
+  this.timeout((MOVES + 20) * 20_000);
   let user: UserCluster;
   beforeEach(async () => (user = await developer()));
   afterEach(() => user?.destroy());
@@ -251,7 +251,7 @@ describe('aurora dev under random moves', function () {
         await walk.run('.', `GIT_DEFAULT_REF_FORMAT=${format} git init -q -b main shop`);
         await walk.run('shop', `${COMMIT} first && ${sql(SCHEMA)}`);
         assert.equal(await walk.run('shop', 'ls .git | grep -c reftable || true'), String(i));
-        for (let move = 0; move < (i === 0 && !THOROUGH ? 15 : MOVES); move++) {
+        for (let move = 0; move < MOVES; move++) {
           await random.pick(Object.values(walk.moves()).filter((one) => one !== false))();
           await walk.stopApplications();
         }

@@ -11,6 +11,7 @@ import { aurora, mustRun } from '../commands/cli.js';
 import { eventually, PATIENCE_MS } from '../helpers/cluster.js';
 import { useDirectory } from '../helpers/fixture.js';
 import { startPlainPostgres, type PlainPostgres } from '../helpers/plain-postgres.js';
+import { thorough } from '../helpers/thorough.js';
 
 const EDITIONS = [0, 1, 2, 3, 4];
 const ROLES = EDITIONS.flatMap((n) => [`user${n}`, `listed${n}`, `mapped${n}`, `certified${n}`]);
@@ -155,103 +156,118 @@ local all all trust
     }
   });
 
-  it("keeps a replica's edits on that server alone, over a reload, a restart and a failover", async () => {
-    const ofPrimary = await logins(ports.compute1);
-    let expected: string[] = [];
-    for (const [n, way] of [
-      [3, 'in place'],
-      [4, 'replaced'],
-    ] as const) {
-      expected = await editBoth(ports.reader, n, way);
-      await run('reload');
+  thorough(
+    "keeps a replica's edits on that server alone, over a reload, a restart and a failover",
+    async () => {
+      const ofPrimary = await logins(ports.compute1);
+      let expected: string[] = [];
+      for (const [n, way] of [
+        [3, 'in place'],
+        [4, 'replaced'],
+      ] as const) {
+        expected = await editBoth(ports.reader, n, way);
+        await run('reload');
+        await restart('reader');
+        assert.deepEqual(await logins(ports.reader), expected);
+      }
+      assert.match(await run('status', '--check'), /compute reader has its own .*pg_hba\.conf/);
+      for (const name of ['reader', 'compute1']) {
+        await run('promote', name);
+        await run('config', 'set', `cluster_name=${name}`);
+        await run('reload');
+        await restart(name);
+        if (name === 'reader')
+          for (const copy of ['branch create', 'replica add'])
+            assert.match(
+              (await aurora([...copy.split(' '), 'copy'], { env })).stderr,
+              /"reader" has its own .*pg_hba\.conf/,
+            );
+        assert.deepEqual([await logins(ports.reader), await logins(ports.compute1)], [expected, ofPrimary]);
+      }
+    },
+  );
+
+  thorough(
+    'lets the user decide if the primary changes the rules of which a replica has its own',
+    async () => {
+      const before = await logins(ports.reader);
+      const file = await fileOf(ports.compute1, 'hba_file');
+      fs.writeFileSync(file, `host all user0 all reject\n${fs.readFileSync(file, 'utf8')}`);
+      const started = await value(ports.compute1, 'select pg_postmaster_start_time()::text');
+      assert.match((await aurora(['promote', 'reader'], { env })).stderr, /the volume has another version/);
+      assert.equal(await value(ports.compute1, 'select pg_postmaster_start_time()::text'), started);
+      const reload = await aurora(['reload'], { env });
+      assert.equal(reload.status, 1);
+      assert.match(reload.stderr, /replica "reader" keeps its own rules/);
+      assert.deepEqual(await logins(ports.reader), before);
+      await run('compute', 'stop', 'reader');
+      const start = await aurora(['compute', 'start', 'reader'], { env });
+      assert.notEqual(start.status, 0);
+      execFileSync('sh', ['-c', /run: (mv \S+ \S+)\. /.exec(start.stderr)?.[1] ?? assert.fail(start.stderr)]);
+      await run('compute', 'start', 'reader');
+      assert.ok(before.includes('user0 ') && !(await logins(ports.reader)).includes('user0 '));
+    },
+  );
+
+  thorough(
+    "removes a file of an included directory from a replica, when the primary's is removed",
+    async () => {
+      const file = await fileOf(ports.compute1, 'hba_file');
+      const directory = path.join(path.dirname(file), 'rules.d');
+      fs.mkdirSync(directory);
+      fs.writeFileSync(path.join(directory, 'guest.conf'), 'host all user0 all trust\n');
+      fs.writeFileSync(file, `include_dir rules.d\n${fs.readFileSync(file, 'utf8')}`);
+      for (const isAdmitted of [true, false]) {
+        await run('reload');
+        const isSo = async (): Promise<boolean> =>
+          (await logins(ports.reader)).includes('user0 ') === isAdmitted;
+        await eventually('the reload', isSo);
+        fs.rmSync(path.join(directory, 'guest.conf'), { force: true });
+      }
+    },
+  );
+
+  thorough(
+    'stores good rules beside an error in the settings, and refuses another file of rules',
+    async () => {
+      const [rules, conf] = [
+        await fileOf(ports.compute1, 'hba_file'),
+        await fileOf(ports.compute1, 'config_file'),
+      ];
+      const good = fs.readFileSync(conf, 'utf8');
+      fs.writeFileSync(rules, `host all user1 all reject\n${fs.readFileSync(rules, 'utf8')}`);
+      fs.appendFileSync(conf, "hba_file = 'strict.conf'\n");
+      assert.ok((await logins(ports.reader)).includes('user1 '));
+      assert.match((await aurora(['reload'], { env })).stderr, /"hba_file" cannot be set/);
       await restart('reader');
-      assert.deepEqual(await logins(ports.reader), expected);
-    }
-    assert.match(await run('status', '--check'), /compute reader has its own .*pg_hba\.conf/);
-    for (const name of ['reader', 'compute1']) {
-      await run('promote', name);
-      await run('config', 'set', `cluster_name=${name}`);
+      assert.ok(!(await logins(ports.reader)).includes('user1 '));
+      fs.writeFileSync(conf, good);
+    },
+  );
+
+  thorough(
+    'names a file that is too large for the volume at a stop, and names postgresql.conf while a line is left out',
+    async () => {
+      const outside = temp.path('outside.conf');
+      fs.writeFileSync(outside, 'work_mem = 5MB\n');
+      const file = await fileOf(ports.compute1, 'config_file');
+      fs.appendFileSync(file, `include '${outside}'\n`);
+      fs.writeFileSync(path.join(path.dirname(file), 'model.bin'), Buffer.alloc(6_000_000));
+      assert.match((await aurora(['stop'], { env })).stderr, /warning: .* will lack them: model\.bin/);
+      fs.appendFileSync(outside, "temp_buffers = 'lots'\n");
+      assert.match(
+        (await aurora(['start'], { env })).stderr,
+        /"temp_buffers" in .*outside\.conf, it is left out/,
+      );
+      const named = await value(ports.compute1, `select sourcefile from pg_settings where name = 'work_mem'`);
+      assert.deepEqual(
+        [named, path.basename(named)],
+        [await fileOf(ports.compute1, 'config_file'), 'postgresql.conf'],
+      );
+      fs.writeFileSync(outside, '');
+      fs.appendFileSync(named, 'work_mem = 6MB\n');
       await run('reload');
-      await restart(name);
-      if (name === 'reader')
-        for (const copy of ['branch create', 'replica add'])
-          assert.match(
-            (await aurora([...copy.split(' '), 'copy'], { env })).stderr,
-            /"reader" has its own .*pg_hba\.conf/,
-          );
-      assert.deepEqual([await logins(ports.reader), await logins(ports.compute1)], [expected, ofPrimary]);
-    }
-  });
-
-  it('lets the user decide if the primary changes the rules of which a replica has its own', async () => {
-    const before = await logins(ports.reader);
-    const file = await fileOf(ports.compute1, 'hba_file');
-    fs.writeFileSync(file, `host all user0 all reject\n${fs.readFileSync(file, 'utf8')}`);
-    const started = await value(ports.compute1, 'select pg_postmaster_start_time()::text');
-    assert.match((await aurora(['promote', 'reader'], { env })).stderr, /the volume has another version/);
-    assert.equal(await value(ports.compute1, 'select pg_postmaster_start_time()::text'), started);
-    const reload = await aurora(['reload'], { env });
-    assert.equal(reload.status, 1);
-    assert.match(reload.stderr, /replica "reader" keeps its own rules/);
-    assert.deepEqual(await logins(ports.reader), before);
-    await run('compute', 'stop', 'reader');
-    const start = await aurora(['compute', 'start', 'reader'], { env });
-    assert.notEqual(start.status, 0);
-    execFileSync('sh', ['-c', /run: (mv \S+ \S+)\. /.exec(start.stderr)?.[1] ?? assert.fail(start.stderr)]);
-    await run('compute', 'start', 'reader');
-    assert.ok(before.includes('user0 ') && !(await logins(ports.reader)).includes('user0 '));
-  });
-
-  it("removes a file of an included directory from a replica, when the primary's is removed", async () => {
-    const file = await fileOf(ports.compute1, 'hba_file');
-    const directory = path.join(path.dirname(file), 'rules.d');
-    fs.mkdirSync(directory);
-    fs.writeFileSync(path.join(directory, 'guest.conf'), 'host all user0 all trust\n');
-    fs.writeFileSync(file, `include_dir rules.d\n${fs.readFileSync(file, 'utf8')}`);
-    for (const isAdmitted of [true, false]) {
-      await run('reload');
-      const isSo = async (): Promise<boolean> =>
-        (await logins(ports.reader)).includes('user0 ') === isAdmitted;
-      await eventually('the reload', isSo);
-      fs.rmSync(path.join(directory, 'guest.conf'), { force: true });
-    }
-  });
-
-  it('stores good rules beside an error in the settings, and refuses another file of rules', async () => {
-    const [rules, conf] = [
-      await fileOf(ports.compute1, 'hba_file'),
-      await fileOf(ports.compute1, 'config_file'),
-    ];
-    const good = fs.readFileSync(conf, 'utf8');
-    fs.writeFileSync(rules, `host all user1 all reject\n${fs.readFileSync(rules, 'utf8')}`);
-    fs.appendFileSync(conf, "hba_file = 'strict.conf'\n");
-    assert.ok((await logins(ports.reader)).includes('user1 '));
-    assert.match((await aurora(['reload'], { env })).stderr, /"hba_file" cannot be set/);
-    await restart('reader');
-    assert.ok(!(await logins(ports.reader)).includes('user1 '));
-    fs.writeFileSync(conf, good);
-  });
-
-  it('names a file that is too large for the volume at a stop, and names postgresql.conf while a line is left out', async () => {
-    const outside = temp.path('outside.conf');
-    fs.writeFileSync(outside, 'work_mem = 5MB\n');
-    const file = await fileOf(ports.compute1, 'config_file');
-    fs.appendFileSync(file, `include '${outside}'\n`);
-    fs.writeFileSync(path.join(path.dirname(file), 'model.bin'), Buffer.alloc(6_000_000));
-    assert.match((await aurora(['stop'], { env })).stderr, /warning: .* will lack them: model\.bin/);
-    fs.appendFileSync(outside, "temp_buffers = 'lots'\n");
-    assert.match(
-      (await aurora(['start'], { env })).stderr,
-      /"temp_buffers" in .*outside\.conf, it is left out/,
-    );
-    const named = await value(ports.compute1, `select sourcefile from pg_settings where name = 'work_mem'`);
-    assert.deepEqual(
-      [named, path.basename(named)],
-      [await fileOf(ports.compute1, 'config_file'), 'postgresql.conf'],
-    );
-    fs.writeFileSync(outside, '');
-    fs.appendFileSync(named, 'work_mem = 6MB\n');
-    await run('reload');
-    await eventually('the reload', async () => (await value(ports.compute1, 'show work_mem')) === '6MB');
-  });
+      await eventually('the reload', async () => (await value(ports.compute1, 'show work_mem')) === '6MB');
+    },
+  );
 });

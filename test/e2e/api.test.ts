@@ -366,33 +366,36 @@ describe('the HTTP API', function () {
     await ask(full, `DELETE /branches/${created.branch.id}`, 200);
   });
 
-  it('accepts requests and signals while it cleans up after a crash, and answers them afterwards', async () => {
-    const { root } = cluster.layout;
-    await ask(full, 'POST /branches', 201, { branch: { name: 'half' } });
-    await server.stop('SIGKILL');
-    const db = openApiDatabase(root);
-    new Operations(db).begin({ keyId: 1, action: 'delete_timeline', branchName: 'half', branchId: null });
-    db.close();
-    updateRegistry(root, (registry) =>
-      registry.changeVolume(registry.get('half').volumeId, { state: 'deleting' }),
-    );
+  thorough(
+    'accepts requests and signals while it cleans up after a crash, and answers them afterwards',
+    async () => {
+      const { root } = cluster.layout;
+      await ask(full, 'POST /branches', 201, { branch: { name: 'half' } });
+      await server.stop('SIGKILL');
+      const db = openApiDatabase(root);
+      new Operations(db).begin({ keyId: 1, action: 'delete_timeline', branchName: 'half', branchId: null });
+      db.close();
+      updateRegistry(root, (registry) =>
+        registry.changeVolume(registry.get('half').volumeId, { state: 'deleting' }),
+      );
 
-    // The rest of the deletion waits for this lock.
-    const { started, answer, stopped } = await whileChanging(cluster.layout, async () => {
-      const start = server.start();
-      await eventually('the server listens', () => fetch(api).then(Boolean, () => false));
-      const list = ask<ListResponse>(full, 'GET /branches?search=half', 200);
-      assert.equal(await Promise.race([list, sleep(1000, 'waits')]), 'waits');
-      server.reload();
-      return { started: start, answer: list, stopped: server.stop() };
-    });
-    await started;
-    assert.deepEqual((await answer).branches, []);
-    assert.ok(!stored().some(({ name }) => name === 'half'));
-    assert.equal(await stopped, 0);
-    await server.start();
-    assert.match(server.log, /"reloaded".*\n.*"stopping"/);
-  });
+      // The rest of the deletion waits for this lock.
+      const { started, answer, stopped } = await whileChanging(cluster.layout, async () => {
+        const start = server.start();
+        await eventually('the server listens', () => fetch(api).then(Boolean, () => false));
+        const list = ask<ListResponse>(full, 'GET /branches?search=half', 200);
+        assert.equal(await Promise.race([list, sleep(1000, 'waits')]), 'waits');
+        server.reload();
+        return { started: start, answer: list, stopped: server.stop() };
+      });
+      await started;
+      assert.deepEqual((await answer).branches, []);
+      assert.ok(!stored().some(({ name }) => name === 'half'));
+      assert.equal(await stopped, 0);
+      await server.start();
+      assert.match(server.log, /"reloaded".*\n.*"stopping"/);
+    },
+  );
 
   it('leaves nothing behind, logs no secret, and stops in order', async () => {
     assert.match(await command('delete', NAME), /deleted/);

@@ -11,6 +11,7 @@ import { freePort } from '../../src/cluster/ports.js';
 import { ASK_TIMEOUT_MS, withNodes } from '../../src/cluster/connections/node-clients.js';
 import { aurora } from '../commands/cli.js';
 import { eventually, PATIENCE_MS, TestCluster } from '../helpers/cluster.js';
+import { thorough } from '../helpers/thorough.js';
 
 const PASSPHRASE = 'a long passphrase';
 const ROWS = `select string_agg(v, ' ' order by id) from item`;
@@ -118,7 +119,7 @@ describe('e2e: the chain of backups', function () {
     assert.deepEqual(await at(Date.parse(second!.since) - 1), [first!.volumeId, false]);
   });
 
-  it("gets nothing from a copy, also in the original's place and after a change of main", async () => {
+  thorough("gets nothing from a copy, also in the original's place and after a change of main", async () => {
     const volumes = readdirSync(beside('backups'));
     const { volume } = await openCatalog(url, PASSPHRASE);
     const [copy, original] = [beside('copy'), beside('original')];
@@ -142,7 +143,7 @@ describe('e2e: the chain of backups', function () {
     assert.deepEqual((await openCatalog(url, PASSPHRASE)).volume, volume);
   });
 
-  it('continues after a move, and a stop says when it cannot be completed', async () => {
+  thorough('continues after a move, and a stop says when it cannot be completed', async () => {
     const moved = beside('moved');
     renameSync(root, moved);
     await start(moved);
@@ -162,27 +163,30 @@ describe('e2e: the chain of backups', function () {
     renameSync(moved, root);
   });
 
-  it('is left alone by an idle original, which has not noticed that a copy has taken it over', async () => {
-    const [destination, heir] = [beside('contested'), beside('heir')];
-    const to = `file://${destination}`;
-    mkdirSync(destination);
-    await start(root);
-    await run(root, ['backup', 'configure', '--to', to]);
-    await cluster.manager.backups.startAndWait();
-    await run(root, ['branch', 'create', 'other', '--no-compute']);
-    await run(root, ['stop']);
-    cpSync(root, heir, { recursive: true, verbatimSymlinks: true });
-    await run(root, ['storage', 'start', '1']);
-    await start(heir);
-    await run(heir, ['backup', 'configure', '--to', to, '--take-over']);
-    await run(heir, ['stop']);
-    const { volume } = await openCatalog(to, PASSPHRASE);
+  thorough(
+    'is left alone by an idle original, which has not noticed that a copy has taken it over',
+    async () => {
+      const [destination, heir] = [beside('contested'), beside('heir')];
+      const to = `file://${destination}`;
+      mkdirSync(destination);
+      await start(root);
+      await run(root, ['backup', 'configure', '--to', to]);
+      await cluster.manager.backups.startAndWait();
+      await run(root, ['branch', 'create', 'other', '--no-compute']);
+      await run(root, ['stop']);
+      cpSync(root, heir, { recursive: true, verbatimSymlinks: true });
+      await run(root, ['storage', 'start', '1']);
+      await start(heir);
+      await run(heir, ['backup', 'configure', '--to', to, '--take-over']);
+      await run(heir, ['stop']);
+      const { volume } = await openCatalog(to, PASSPHRASE);
 
-    assert.match(await run(root, ['backup', 'check'], 1), /belong to/);
-    await assert.rejects(cluster.manager.backups.archive(), { code: 'BACKUP_OTHER_OWNER' });
-    assert.match(await run(root, ['restore', '--to', 'other']), /warning: .* belong to/);
-    await run(root, ['stop']);
-    assert.deepEqual(readdirSync(destination), [volume.volumeId]);
-    assert.deepEqual((await openCatalog(to, PASSPHRASE)).volume, volume);
-  });
+      assert.match(await run(root, ['backup', 'check'], 1), /belong to/);
+      await assert.rejects(cluster.manager.backups.archive(), { code: 'BACKUP_OTHER_OWNER' });
+      assert.match(await run(root, ['restore', '--to', 'other']), /warning: .* belong to/);
+      await run(root, ['stop']);
+      assert.deepEqual(readdirSync(destination), [volume.volumeId]);
+      assert.deepEqual((await openCatalog(to, PASSPHRASE)).volume, volume);
+    },
+  );
 });

@@ -10,6 +10,7 @@ import { readRegistry } from '../../src/cluster/branches/registry/registry.js';
 import { defaultServer } from '../../src/cluster/default-server.js';
 import { mustRun } from '../commands/cli.js';
 import { eventually, PATIENCE_MS, TestCluster } from '../helpers/cluster.js';
+import { thorough } from '../helpers/thorough.js';
 
 const REFUSED = /may not connect to other servers; .*aurora branch allow BRANCH \S+/;
 const CALLED = `select pg_read_file('pg_stat_tmp/called', true)`;
@@ -192,7 +193,7 @@ describe('a copy of a database that uses other servers', function () {
     ofMain = calls.length;
   });
 
-  it('reaches what is allowed, which a reset keeps and a child does not inherit', async () => {
+  thorough('reaches what is allowed, which a reset keeps and a child does not inherit', async () => {
     const { branches } = cluster.manager;
     for (const bad of ['5432', 'a:0', 'a:70000', 'a b', '::1', 'relative/path', ''])
       await assert.rejects(branches.setDestinations('dev', [bad]), { code: 'USAGE_DESTINATION' }, bad);
@@ -235,7 +236,7 @@ describe('a copy of a database that uses other servers', function () {
     await branches.delete('filled');
   });
 
-  it('lets a kept state reach nothing while its subscription is enabled', async () => {
+  thorough('lets a kept state reach nothing while its subscription is enabled', async () => {
     const { branches } = cluster.manager;
     const former = await serverOf('former');
     // As after a restore that could not disable it.
@@ -248,7 +249,7 @@ describe('a copy of a database that uses other servers', function () {
     await eventually('the call has arrived', () => calls.length === ofMain + 1);
   });
 
-  it('does not restrict a restore that becomes main, but the state that it keeps', async () => {
+  thorough('does not restrict a restore that becomes main, but the state that it keeps', async () => {
     const { keptAs } = await cluster.manager.restore('former');
     assert.equal(readRegistry(cluster.layout.root).main.allowedDestinations, undefined);
     assert.equal(await eventually('the worker has tried', () => ask(at(cluster.port), CALLED)), 'connected');

@@ -290,41 +290,44 @@ describe('a masked branch', function () {
       });
   });
 
-  it('passes a corrected script on to its previews, and its password does not open the state before', async () => {
-    const { stdout } = await aurora([
-      'branch',
-      'create',
-      'preview',
-      '--parent',
-      'masked',
-      '-D',
-      cluster.layout.root,
-    ]);
-    assert.match(stdout, /^role: the URL of a masked branch names no superuser; .* preview --role ROLE$/m);
-    // As an earlier release has allowed.
-    updateRegistry(cluster.layout.root, (registry) => {
-      registry.stored = registry.stored.map((one) =>
-        one.branch?.name === 'preview' ? { ...one, branch: { ...one.branch, name: 'Main' } } : one,
-      );
-    });
-    const initSql = `update person set email = 'masked'`;
-    await assert.rejects(branches.reset('masked', { initSql }), { hint: /--preserve-under-name/ });
-    const lines: string[] = [];
-    await branches.reset('masked', { initSql, preserveAs: 'former', progress: (line) => lines.push(line) });
-    assert.match(lines.at(-1)!, /until they are reset: Main$/);
+  thorough(
+    'passes a corrected script on to its previews, and its password does not open the state before',
+    async () => {
+      const { stdout } = await aurora([
+        'branch',
+        'create',
+        'preview',
+        '--parent',
+        'masked',
+        '-D',
+        cluster.layout.root,
+      ]);
+      assert.match(stdout, /^role: the URL of a masked branch names no superuser; .* preview --role ROLE$/m);
+      // As an earlier release has allowed.
+      updateRegistry(cluster.layout.root, (registry) => {
+        registry.stored = registry.stored.map((one) =>
+          one.branch?.name === 'preview' ? { ...one, branch: { ...one.branch, name: 'Main' } } : one,
+        );
+      });
+      const initSql = `update person set email = 'masked'`;
+      await assert.rejects(branches.reset('masked', { initSql }), { hint: /--preserve-under-name/ });
+      const lines: string[] = [];
+      await branches.reset('masked', { initSql, preserveAs: 'former', progress: (line) => lines.push(line) });
+      assert.match(lines.at(-1)!, /until they are reset: Main$/);
 
-    assert.deepEqual(await on('former', 'table person'), ['secret']);
-    const [masked, former] = [await branches.get('masked'), await branches.get('former')];
-    for (const { url } of [masked, former]) assert.deepEqual(await query(url!, 'select 1'), [1]);
-    const misdirected = urlsOf({ ...masked.connection!, port: former.port! }).url;
-    await assert.rejects(query(misdirected, 'select'), { code: '28P01' });
+      assert.deepEqual(await on('former', 'table person'), ['secret']);
+      const [masked, former] = [await branches.get('masked'), await branches.get('former')];
+      for (const { url } of [masked, former]) assert.deepEqual(await query(url!, 'select 1'), [1]);
+      const misdirected = urlsOf({ ...masked.connection!, port: former.port! }).url;
+      await assert.rejects(query(misdirected, 'select'), { code: '28P01' });
 
-    assert.equal((await branches.reset('Main')).from, 'masked');
-    assert.deepEqual(await on('Main', 'table person'), ['masked']);
-    assert.equal((await branches.create('Main', { parent: 'masked', ifNotExists: true })).isNew, false);
-    await assert.rejects(branches.rename('Main', 'MAIN'), { code: 'USAGE_BRANCH_NAME' });
-    for (const name of ['former', 'Main']) await branches.delete(name);
-  });
+      assert.equal((await branches.reset('Main')).from, 'masked');
+      assert.deepEqual(await on('Main', 'table person'), ['masked']);
+      assert.equal((await branches.create('Main', { parent: 'masked', ifNotExists: true })).isNew, false);
+      await assert.rejects(branches.rename('Main', 'MAIN'), { code: 'USAGE_BRANCH_NAME' });
+      for (const name of ['former', 'Main']) await branches.delete(name);
+    },
+  );
 
   thorough(
     'keeps the passwords that were set in it when a restore from its own history is undone',
@@ -339,7 +342,7 @@ describe('a masked branch', function () {
     },
   );
 
-  it('stops the init SQL of its reset when it is deleted', async () => {
+  thorough('stops the init SQL of its reset when it is deleted', async () => {
     const reset = branches.reset('masked', { initSql: 'select pg_sleep(600)' });
     const ended = assert.rejects(reset, { code: 'BRANCH_UNKNOWN' });
     await eventually('it has begun', async () =>

@@ -13,7 +13,7 @@ import { aurora } from '../commands/cli.js';
 import { eventually, PATIENCE_MS, TestCluster } from '../helpers/cluster.js';
 import { testPostgres } from '../helpers/major.js';
 import { startPlainPostgres, type PlainPostgres } from '../helpers/plain-postgres.js';
-import { THOROUGH } from '../helpers/thorough.js';
+import { THOROUGH, thorough } from '../helpers/thorough.js';
 import { printOnFailure, succeeded } from '../helpers/fixture.js';
 
 const run = promisify(execFile);
@@ -163,7 +163,7 @@ describe('on copies and rewinds, the cluster', function () {
     assert.equal(connections.length, 3);
   });
 
-  it('archives under the new timeline, and begins another one from the backups', async () => {
+  thorough('archives under the new timeline, and begins another one from the backups', async () => {
     await eventually(
       'there is a base',
       async () => (await checkBackups(cluster.layout.root)).backup?.problem === null,
@@ -194,31 +194,34 @@ describe('on copies and rewinds, the cluster', function () {
     assert.equal(connections.length, 3);
   });
 
-  it('undoes a restore on a timeline after that of the restored backups, even while the cluster is stopped', async () => {
-    await cluster.stop();
-    assert.equal((await restore(kept)).timeline, 4);
-    await cluster.start();
-    assert.equal(await one(cluster, `select (${ENABLED}) || '|' || (${TIMELINE})`), 'false|4');
-    const follower = await standby('after');
-    await cluster.sql("insert into t values ('again')");
-    await has(follower, 'kept,undone,again');
-    // Its archive keeps the names that it began with.
-    await ok('backup', 'configure', '--retention', '7d');
-    const { volumeId } = cluster.withManifest(({ volume }) => volume);
-    await cluster.sql('select pg_switch_wal()');
-    await eventually('a whole segment is archived', async () => {
-      const names = await fs.readdir(path.join(dir, 'backups', volumeId, 'wals')).catch(() => []);
-      return names.length > 0;
-    });
-    assert.deepEqual(await fs.readdir(path.join(dir, 'backups', volumeId, 'wals')), ['0000000100000000']);
-    await eventually(
-      'the backups are whole',
-      async () => (await checkBackups(cluster.layout.root)).backup?.problem === null,
-    );
-    assert.equal(connections.length, 3);
-  });
+  thorough(
+    'undoes a restore on a timeline after that of the restored backups, even while the cluster is stopped',
+    async () => {
+      await cluster.stop();
+      assert.equal((await restore(kept)).timeline, 4);
+      await cluster.start();
+      assert.equal(await one(cluster, `select (${ENABLED}) || '|' || (${TIMELINE})`), 'false|4');
+      const follower = await standby('after');
+      await cluster.sql("insert into t values ('again')");
+      await has(follower, 'kept,undone,again');
+      // Its archive keeps the names that it began with.
+      await ok('backup', 'configure', '--retention', '7d');
+      const { volumeId } = cluster.withManifest(({ volume }) => volume);
+      await cluster.sql('select pg_switch_wal()');
+      await eventually('a whole segment is archived', async () => {
+        const names = await fs.readdir(path.join(dir, 'backups', volumeId, 'wals')).catch(() => []);
+        return names.length > 0;
+      });
+      assert.deepEqual(await fs.readdir(path.join(dir, 'backups', volumeId, 'wals')), ['0000000100000000']);
+      await eventually(
+        'the backups are whole',
+        async () => (await checkBackups(cluster.layout.root)).backup?.problem === null,
+      );
+      assert.equal(connections.length, 3);
+    },
+  );
 
-  it('disables subscriptions in a copy of the directory whose original is still there', async () => {
+  thorough('disables subscriptions in a copy of the directory whose original is still there', async () => {
     await cluster.sql(ENABLE, 'other db');
     await eventually('main has connected again', async () => connections.length === 4);
     await cluster.stop();

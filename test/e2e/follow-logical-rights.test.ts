@@ -16,6 +16,7 @@ import { Followed } from '../logical/followed.js';
 import { DATABASE } from '../logical/source.js';
 import { askAsTenants, askAt, TENANT_ROLES, TENANT_SCHEMA, TenantChanges } from '../logical/tenant.js';
 import { printOnFailure } from '../helpers/fixture.js';
+import { thorough } from '../helpers/thorough.js';
 
 const PATIENCE_MS = 120_000;
 const S = 'unfollowed_by_model';
@@ -188,7 +189,7 @@ describe('the rights and definitions of a logical follower', function () {
     await main('set local role tenant; table information_schema.routines');
   });
 
-  it('attach a partition whose rows come from a default partition without a key', async () => {
+  thorough('attach a partition whose rows come from a default partition without a key', async () => {
     await source(`create table log (month int) partition by list (month);
       create table log_rest partition of log default; insert into log values (1), (2)`);
     await followed.caughtUp();
@@ -199,7 +200,7 @@ describe('the rights and definitions of a logical follower', function () {
     await source('drop table log');
   });
 
-  it("count the rows in an extension's table as missing", async () => {
+  thorough("count the rows in an extension's table as missing", async () => {
     const member = `create table job (id int); alter extension citext add table job;
       create sequence job_id; alter extension citext add sequence job_id`;
     await asSuperuser('create extension citext');
@@ -223,23 +224,26 @@ describe('the rights and definitions of a logical follower', function () {
     await followed.caughtUp();
   });
 
-  it('grant a right only when the rows that it was not meant for are gone', async () => {
+  thorough('grant a right only when the rows that it was not meant for are gone', async () => {
     await follow((['moving', 'keyless', 'summary'] as const).map((name) => changes.toggle(name)).join(';'));
     await follow(changes.toggle('of_staff'));
     await follow(changes.toggle('viewed'));
   });
 
-  it('compute a view under the policies that apply to its owner, and give the schema public back', async () => {
-    await asSuperuser(`create materialized view of_keeper as select count(*) from ${S}.forced; grant select on of_keeper to public;
+  thorough(
+    'compute a view under the policies that apply to its owner, and give the schema public back',
+    async () => {
+      await asSuperuser(`create materialized view of_keeper as select count(*) from ${S}.forced; grant select on of_keeper to public;
       alter materialized view of_keeper owner to keeper; refresh materialized view of_keeper; alter schema public owner to replicator`);
-    await followed.caughtUp();
-    await assertSame('table of_keeper');
-    await asSuperuser('drop materialized view of_keeper; alter schema public owner to pg_database_owner');
-    await followed.caughtUp();
-    await assertSame(`select nspowner::regrole::text from pg_namespace where nspname = 'public'`);
-  });
+      await followed.caughtUp();
+      await assertSame('table of_keeper');
+      await asSuperuser('drop materialized view of_keeper; alter schema public owner to pg_database_owner');
+      await followed.caughtUp();
+      await assertSame(`select nspowner::regrole::text from pg_namespace where nspname = 'public'`);
+    },
+  );
 
-  it('stream no row under a right that the source has revoked, while a snapshot waits', async () => {
+  thorough('stream no row under a right that the source has revoked, while a snapshot waits', async () => {
     const load = await followed.source.server.client(DATABASE);
     await load.query('begin; insert into pause values (2)');
     for (const name of ['moving', 'of_staff'] as const) {
@@ -256,35 +260,40 @@ describe('the rights and definitions of a logical follower', function () {
     await followed.assertEqual('main');
   });
 
-  it('keep rows hidden if a policy cannot be created, or a partition that it reads is left out', async () => {
-    await asSuperuser(`create schema aws_s3; create function aws_s3.is_fine(int) returns bool language sql return true;
+  thorough(
+    'keep rows hidden if a policy cannot be created, or a partition that it reads is left out',
+    async () => {
+      await asSuperuser(`create schema aws_s3; create function aws_s3.is_fine(int) returns bool language sql return true;
       create table aws_s3.banned (id int); create policy c_not on ${S}.own as restrictive for select to tenant
       using (id not in (table aws_s3.banned))`);
-    await followed.caughtUp();
-    assert.match(
-      String((await followed.follow.status()).logical!.leftOut),
-      /policy .*own c_not: .*no row passes it/,
-    );
-    assert.deepEqual(await main(`set local role tenant; table ${S}.own`), []);
-    await asSuperuser(
-      `alter table ${S}.banned_1 add constraint theirs check (aws_s3.is_fine(id)); drop table aws_s3.banned cascade`,
-    );
-    await followed.caughtUp({ notFollowed: 1 });
-    assert.match(
-      String((await followed.follow.status()).logical!.leftOut),
-      /banned_1: .*withheld while a partition/,
-    );
-    await assertNoLeak();
-    await assert.rejects(main(`table ${S}.banned`), /main withholds/);
-    assert.equal(await readsSteady(), true);
-    await asSuperuser('drop schema aws_s3 cascade');
-    await follow('select');
-  });
+      await followed.caughtUp();
+      assert.match(
+        String((await followed.follow.status()).logical!.leftOut),
+        /policy .*own c_not: .*no row passes it/,
+      );
+      assert.deepEqual(await main(`set local role tenant; table ${S}.own`), []);
+      await asSuperuser(
+        `alter table ${S}.banned_1 add constraint theirs check (aws_s3.is_fine(id)); drop table aws_s3.banned cascade`,
+      );
+      await followed.caughtUp({ notFollowed: 1 });
+      assert.match(
+        String((await followed.follow.status()).logical!.leftOut),
+        /banned_1: .*withheld while a partition/,
+      );
+      await assertNoLeak();
+      await assert.rejects(main(`table ${S}.banned`), /main withholds/);
+      assert.equal(await readsSteady(), true);
+      await asSuperuser('drop schema aws_s3 cascade');
+      await follow('select');
+    },
+  );
 
-  it('copy partitions and child tables with their constraints, and tables with their types', async () => {
-    const unchecked = (table: string): string =>
-      `alter table ${table} add check (n > 0) not valid ${major < 18 ? '' : ', add not null m not valid'}`;
-    await source(`create table kind (id int unique); insert into kind values (1);
+  thorough(
+    'copy partitions and child tables with their constraints, and tables with their types',
+    async () => {
+      const unchecked = (table: string): string =>
+        `alter table ${table} add check (n > 0) not valid ${major < 18 ? '' : ', add not null m not valid'}`;
+      await source(`create table kind (id int unique); insert into kind values (1);
       create table payment (id int primary key, n int, m int, kind int references kind (id)) partition by range (id);
       create table payment_1 partition of payment default partition by hash (id);
       create table payment_1_0 partition of payment_1 for values with (modulus 1, remainder 0);
@@ -296,47 +305,54 @@ describe('the rights and definitions of a logical follower', function () {
       insert into customer values (1, '{"(a,b)"}'); insert into visit values ('(a,b)'); insert into hand values ('l');
       create function kinds(int) returns int immutable language plpgsql as 'begin return $1 + (select count(*) from public.kind where false); end';
       create index computed on customer (kinds(id))`);
-    await followed.caughtUp();
-    const swap = ["'l' to 'x'", "'r' to 'l'", "'x' to 'r'"]
-      .map((one) => `alter type side rename value ${one};`)
-      .join('');
-    await source(`alter table payment_1_0 alter m set default 1; alter table child add note text;
+      await followed.caughtUp();
+      const swap = ["'l' to 'x'", "'r' to 'l'", "'x' to 'r'"]
+        .map((one) => `alter type side rename value ${one};`)
+        .join('');
+      await source(`alter table payment_1_0 alter m set default 1; alter table child add note text;
       insert into kind values (2); insert into payment values (2, 2, 2, 2);
       alter type address drop attribute code, add attribute code text; ${swap} update hand set side = 'l'; ${swap}`);
-    await followed.caughtUp();
-    assert.deepEqual((await followed.follow.status()).logical!.leftOut, []);
-    for (const table of ['payment', 'child', 'customer', 'visit', 'hand'])
-      await assertSame(`table ${table} order by 1`);
-    await followed.assertEqual('a branch');
-    await source('alter table parent add later int');
-    await followed.caughtUp();
-    assert.match(
-      String((await followed.follow.verify()).missing),
-      /^order of the columns of public\.child: /,
-    );
-    await source('drop table payment, parent, kind, customer cascade');
-  });
+      await followed.caughtUp();
+      assert.deepEqual((await followed.follow.status()).logical!.leftOut, []);
+      for (const table of ['payment', 'child', 'customer', 'visit', 'hand'])
+        await assertSame(`table ${table} order by 1`);
+      await followed.assertEqual('a branch');
+      await source('alter table parent add later int');
+      await followed.caughtUp();
+      assert.match(
+        String((await followed.follow.verify()).missing),
+        /^order of the columns of public\.child: /,
+      );
+      await source('drop table payment, parent, kind, customer cascade');
+    },
+  );
 
-  it("fire no event trigger, and give each writable copy the source's checks and triggers", async () => {
-    await source(`create table login (id serial primary key, who name); create table seen (who name);
+  thorough(
+    "fire no event trigger, and give each writable copy the source's checks and triggers",
+    async () => {
+      await source(`create table login (id serial primary key, who name); create table seen (who name);
       create table person (id int primary key, born date check (born <= current_date))`);
-    await asSuperuser(`create function noted() returns event_trigger language plpgsql security definer as
+      await asSuperuser(`create function noted() returns event_trigger language plpgsql security definer as
         'begin insert into public.login (who) values (session_user); insert into public.seen values (session_user); end';
       create event trigger noted on ${major < 17 ? 'sql_drop' : 'login'} execute function noted()`);
-    await followed.caughtUp();
-    const mode = `select evtenabled from pg_event_trigger where evtname = 'noted'`;
-    assert.deepEqual(await main(mode), [{ evtenabled: 'D' }]);
-    const assertOrdinary = async (client: pg.Client): Promise<void> => {
-      await assert.rejects(client.query(`insert into person values (1, '2999-01-01')`), /violates check/);
-      assert.deepEqual((await client.query(mode)).rows, [{ evtenabled: 'O' }]);
-    };
-    await inExport(({ socketDir: host, port }) => connected({ host, port }, assertOrdinary));
-    const { root } = followed.cluster.layout;
-    const wishes = { root, asOf: 'now', timeoutMs: PATIENCE_MS, expiresMs: PATIENCE_MS };
-    await connected(await startNamedPointInTime({ ...wishes, name: 'clone', scratch: true }), assertOrdinary);
-  });
+      await followed.caughtUp();
+      const mode = `select evtenabled from pg_event_trigger where evtname = 'noted'`;
+      assert.deepEqual(await main(mode), [{ evtenabled: 'D' }]);
+      const assertOrdinary = async (client: pg.Client): Promise<void> => {
+        await assert.rejects(client.query(`insert into person values (1, '2999-01-01')`), /violates check/);
+        assert.deepEqual((await client.query(mode)).rows, [{ evtenabled: 'O' }]);
+      };
+      await inExport(({ socketDir: host, port }) => connected({ host, port }, assertOrdinary));
+      const { root } = followed.cluster.layout;
+      const wishes = { root, asOf: 'now', timeoutMs: PATIENCE_MS, expiresMs: PATIENCE_MS };
+      await connected(
+        await startNamedPointInTime({ ...wishes, name: 'clone', scratch: true }),
+        assertOrdinary,
+      );
+    },
+  );
 
-  it('are promoted only if nothing is missing, or that is allowed', async () => {
+  thorough('are promoted only if nothing is missing, or that is allowed', async () => {
     await followed.tamper('grant select on person to tenant');
     assert.deepEqual((await followed.follow.verify()).definitions, ['acl public.TABLE person']);
     await source(`create table sale (id int primary key) with (fillfactor = 70); insert into sale values (1);

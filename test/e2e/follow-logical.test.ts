@@ -13,6 +13,7 @@ import { eventually, TestCluster } from '../helpers/cluster.js';
 import { contentsOf, inBranch } from '../logical/contents.js';
 import { DATABASE, env, sourceMajor, startManagedSource, type ManagedSource } from '../logical/source.js';
 import { printOnFailure, succeeded } from '../helpers/fixture.js';
+import { thorough } from '../helpers/thorough.js';
 
 const SCHEMA = `
   create extension citext;
@@ -240,7 +241,7 @@ describe('a cluster that follows a database by logical replication', function ()
     await assertEqual();
   });
 
-  it('tells rows apart that are equal but not identical, and compares generated columns', async () => {
+  thorough('tells rows apart that are equal but not identical, and compares generated columns', async () => {
     const rate = (n: number): string =>
       `create or replace function public.rate() returns int immutable language sql as 'select ${n}'`;
     await source.sql(`create table amounts (n numeric); alter table amounts replica identity full;
@@ -257,7 +258,7 @@ describe('a cluster that follows a database by logical replication', function ()
     assert.equal((await cluster.manager.follow.verify()).isEqual, true);
   });
 
-  it('begins a branch at the last consistent moment while tables are copied', async () => {
+  thorough('begins a branch at the last consistent moment while tables are copied', async () => {
     const expected = await contentsOf(main);
     const reader = await cluster.client(DATABASE);
     await reader.query('begin; select from child');
@@ -276,7 +277,7 @@ describe('a cluster that follows a database by logical replication', function ()
     await assertEqual();
   });
 
-  it('gives way to statements of the source that wait for a copy', async () => {
+  thorough('gives way to statements of the source that wait for a copy', async () => {
     // The copy cannot go on, so it keeps its lock and its snapshot.
     const client = await cluster.client(DATABASE);
     await client.query('set session_replication_role = replica');
@@ -307,7 +308,7 @@ describe('a cluster that follows a database by logical replication', function ()
     assert.equal((await cluster.manager.follow.verify()).isEqual, true);
   });
 
-  it('copies the tables of a transaction that cannot be applied', async () => {
+  thorough('copies the tables of a transaction that cannot be applied', async () => {
     const client = await cluster.client(DATABASE);
     await client.query('set session_replication_role = replica');
     await client.query('insert into parts values (5, 0)');

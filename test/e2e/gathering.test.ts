@@ -9,6 +9,7 @@ import { Computes, PATIENCE_MS } from '../helpers/computes.js';
 import { startPlainPostgres } from '../helpers/plain-postgres.js';
 import { metric } from '../helpers/prometheus.js';
 import { withStorageSettings } from '../helpers/storage-settings.js';
+import { thorough } from '../helpers/thorough.js';
 
 describe('WAL that gathers', function () {
   this.timeout(PATIENCE_MS * 2);
@@ -110,7 +111,7 @@ describe('WAL that gathers', function () {
       assert.deepEqual(await plain.sql(marked('export')), [{ n: 1 }]);
     });
 
-    it('is ingested before it is archived, so that the backups know its settings files', async () => {
+    thorough('is ingested before it is archived, so that the backups know its settings files', async () => {
       const run = async (...args: string[]): Promise<void> => {
         await mustRun(['backup', ...args, '-D', cluster.layout.root]);
       };

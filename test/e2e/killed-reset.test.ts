@@ -9,6 +9,7 @@ import { pollUntil } from '../../src/base/time/waiting.js';
 import { PATIENCE_MS, TestCluster } from '../helpers/cluster.js';
 import { MembersRig } from '../helpers/members-rig.js';
 import { runsHere } from '../../src/cluster/computes/here.js';
+import { thorough } from '../helpers/thorough.js';
 
 describe('a reset that is killed', function () {
   this.timeout(PATIENCE_MS * 3);
@@ -67,14 +68,17 @@ describe('a reset that is killed', function () {
     await assertFinished(isExchanged ? '0' : '1');
   });
 
-  it('after the exchange is completed, and keeps the previous state only if that was asked for', async () => {
-    for (const kept of [[], ['saved']]) {
-      await onDev('insert into item values (1)');
-      const root = rootOfBranch(home, 'dev');
-      const args = kept.flatMap((name) => ['--preserve-under-name', name]);
-      await killResetWhen(() => rootOfBranch(home, 'dev') !== root, ...args);
-      assert.match((await rig.run(['branch', 'list'])).stderr, /completing an interrupted reset/);
-      await assertFinished('0', ['dev', ...kept]);
-    }
-  });
+  thorough(
+    'after the exchange is completed, and keeps the previous state only if that was asked for',
+    async () => {
+      for (const kept of [[], ['saved']]) {
+        await onDev('insert into item values (1)');
+        const root = rootOfBranch(home, 'dev');
+        const args = kept.flatMap((name) => ['--preserve-under-name', name]);
+        await killResetWhen(() => rootOfBranch(home, 'dev') !== root, ...args);
+        assert.match((await rig.run(['branch', 'list'])).stderr, /completing an interrupted reset/);
+        await assertFinished('0', ['dev', ...kept]);
+      }
+    },
+  );
 });

@@ -14,6 +14,7 @@ import { SmallDisk } from '../helpers/small-disk.js';
 import { withEnvironment } from '../helpers/storage-settings.js';
 import { useColdStarts } from '../helpers/cold-starts.js';
 import { printOnFailure, succeeded, useDirectory } from '../helpers/fixture.js';
+import { thorough } from '../helpers/thorough.js';
 
 const ROWS = 20_000;
 const DIGEST = `select md5(string_agg(id || ':' || n, ',' order by id)) as digest from t`;
@@ -162,36 +163,39 @@ describe('e2e: the page pool', function () {
     await branch.stop();
   });
 
-  it('costs only time when it is overwritten, truncated or deleted under a running compute', async () => {
-    const expected = await digest(cluster);
-    // The versions of the branch above may have replaced the parent's.
-    const filling = await cluster.branch('refilling');
-    await digest(filling);
-    await filling.stop();
-    const branch = await cluster.branch('third');
-    assert.equal(await digest(branch), expected);
-    await mostAreHits(branch);
-    const [file] = poolFiles();
-    const { size } = fs.statSync(file!);
-    const fd = fs.openSync(file!, 'r+');
-    for (let at = size - 8192 + 8000; at > size / 64; at -= 2 * 8192) fs.writeSync(fd, 'torn', at);
-    fs.closeSync(fd);
-    assert.equal(await digest(branch), expected);
-    await branch.stop();
-    for (const damage of [
-      (): void => fs.truncateSync(file!, 0),
-      (): void => fs.rmSync(file!, { force: true }),
-    ]) {
-      await branch.eraseCompute();
-      await branch.start();
-      await branch.sql('select * from t where id in (1, 1000, 2000, 3000, 15000, 16000)');
-      damage();
+  thorough(
+    'costs only time when it is overwritten, truncated or deleted under a running compute',
+    async () => {
+      const expected = await digest(cluster);
+      // The versions of the branch above may have replaced the parent's.
+      const filling = await cluster.branch('refilling');
+      await digest(filling);
+      await filling.stop();
+      const branch = await cluster.branch('third');
+      assert.equal(await digest(branch), expected);
+      await mostAreHits(branch);
+      const [file] = poolFiles();
+      const { size } = fs.statSync(file!);
+      const fd = fs.openSync(file!, 'r+');
+      for (let at = size - 8192 + 8000; at > size / 64; at -= 2 * 8192) fs.writeSync(fd, 'torn', at);
+      fs.closeSync(fd);
       assert.equal(await digest(branch), expected);
       await branch.stop();
-    }
-  });
+      for (const damage of [
+        (): void => fs.truncateSync(file!, 0),
+        (): void => fs.rmSync(file!, { force: true }),
+      ]) {
+        await branch.eraseCompute();
+        await branch.start();
+        await branch.sql('select * from t where id in (1, 1000, 2000, 3000, 15000, 16000)');
+        damage();
+        assert.equal(await digest(branch), expected);
+        await branch.stop();
+      }
+    },
+  );
 
-  it('leaves no shared memory after a stop, even an immediate one', async () => {
+  thorough('leaves no shared memory after a stop, even an immediate one', async () => {
     for (const mode of ['immediate', 'fast'] as const) {
       await cluster.stop();
       await startCold();
@@ -236,37 +240,40 @@ describe('e2e: the page pool', function () {
   });
 
   // Its databases fill the pool, so it follows the tests that count hits in this one.
-  it('keeps the rows of a database that is copied or moved to the files of an earlier one', async () => {
-    await cluster.sql('create database fixture template postgres');
-    await cluster.sql('create table small as select generate_series(1, 50) id', 'fixture');
-    await cluster.sql('vacuum small', 'fixture');
-    await cluster.sql('create database copied template fixture oid 50000');
-    await cluster.sql('create database moved template fixture');
-    await cluster.sql(`create tablespace other location ''`);
-    const counts = async (of: TestCluster): Promise<unknown[]> => {
-      const found = [];
-      for (const database of ['copied', 'moved'])
-        found.push(
-          (await of.sql('select count(*) from t; select count(*)::int from small', database))[0]!['count'],
-        );
-      return found;
-    };
-    // The first brings the pages into the pool.
-    const filling = await cluster.branch('filling');
-    await counts(filling);
-    await filling.stop();
-    const branch = await cluster.branch('copying');
-    await counts(branch);
-    await branch.sql('drop database copied');
-    await branch.sql('create database copied template fixture oid 50000');
-    for (const space of ['other', 'pg_default'])
-      await branch.sql(`alter database moved set tablespace ${space}`);
-    assert.deepEqual(await counts(branch), [50, 50]);
-    await branch.stop();
-    for (const name of ['fixture', 'copied', 'moved']) await cluster.sql(`drop database ${name}`);
-  });
+  thorough(
+    'keeps the rows of a database that is copied or moved to the files of an earlier one',
+    async () => {
+      await cluster.sql('create database fixture template postgres');
+      await cluster.sql('create table small as select generate_series(1, 50) id', 'fixture');
+      await cluster.sql('vacuum small', 'fixture');
+      await cluster.sql('create database copied template fixture oid 50000');
+      await cluster.sql('create database moved template fixture');
+      await cluster.sql(`create tablespace other location ''`);
+      const counts = async (of: TestCluster): Promise<unknown[]> => {
+        const found = [];
+        for (const database of ['copied', 'moved'])
+          found.push(
+            (await of.sql('select count(*) from t; select count(*)::int from small', database))[0]!['count'],
+          );
+        return found;
+      };
+      // The first brings the pages into the pool.
+      const filling = await cluster.branch('filling');
+      await counts(filling);
+      await filling.stop();
+      const branch = await cluster.branch('copying');
+      await counts(branch);
+      await branch.sql('drop database copied');
+      await branch.sql('create database copied template fixture oid 50000');
+      for (const space of ['other', 'pg_default'])
+        await branch.sql(`alter database moved set tablespace ${space}`);
+      assert.deepEqual(await counts(branch), [50, 50]);
+      await branch.stop();
+      for (const name of ['fixture', 'copied', 'moved']) await cluster.sql(`drop database ${name}`);
+    },
+  );
 
-  it('outlasts a clean stop in a directory of its own, but not storage that was put back', async () => {
+  thorough('outlasts a clean stop in a directory of its own, but not storage that was put back', async () => {
     const directory = temp.path('pool');
     succeeded(await configure('--pool-dir', directory));
     await cluster.stop();
@@ -320,7 +327,7 @@ describe('e2e: the page pool', function () {
     });
   });
 
-  it('leaves room in a small file system, and costs only time when that is full', async function () {
+  thorough('leaves room in a small file system, and costs only time when that is full', async function () {
     const directory = temp.path('small');
     fs.mkdirSync(directory, { mode: 0o711 });
     // It holds a third of the table.

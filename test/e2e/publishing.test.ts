@@ -327,7 +327,7 @@ describe('publishing', function () {
     await drop('abandoned');
   });
 
-  it('invalidates a slot when its WAL was dropped because disks filled up', async () => {
+  thorough('invalidates a slot when its WAL was dropped because disks filled up', async () => {
     await create('starved');
     const restart = await restartOf('starved');
     await writeLog(4);

@@ -8,7 +8,7 @@ import { lsn } from '../../src/engine/lsn.js';
 import { aurora, type CliResult } from '../commands/cli.js';
 import { eventually, PATIENCE_MS, TestCluster } from '../helpers/cluster.js';
 import { useColdStarts } from '../helpers/cold-starts.js';
-import { THOROUGH } from '../helpers/thorough.js';
+import { THOROUGH, thorough } from '../helpers/thorough.js';
 import { printOnFailure, succeeded } from '../helpers/fixture.js';
 
 describe('e2e: a rebuilt storage node', function () {
@@ -79,7 +79,7 @@ describe('e2e: a rebuilt storage node', function () {
     assert.equal(await run('storage', 'rejoin'), '');
   });
 
-  it('has the pages of closed branches too when "status --check" passes after damage', async () => {
+  thorough('has the pages of closed branches too when "status --check" passes after damage', async () => {
     await run('compute', 'start', 'primary');
     await run('branch', 'create', 'nested', '--parent', 'stopped', '--no-compute');
     for (const { id, dir } of cluster.storageNodes) {

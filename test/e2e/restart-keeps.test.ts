@@ -7,6 +7,7 @@ import { aurora } from '../commands/cli.js';
 import { eventually, PATIENCE_MS, TestCluster } from '../helpers/cluster.js';
 import { Computes } from '../helpers/computes.js';
 import { printOnFailure } from '../helpers/fixture.js';
+import { thorough } from '../helpers/thorough.js';
 
 describe('a restart keeps', function () {
   this.timeout(4 * PATIENCE_MS);
@@ -143,19 +144,22 @@ describe('a restart keeps', function () {
     assert.match(stderr, /a promotion drops the replication slots of compute "r1": .*"reader"/);
   });
 
-  it('a logical slot of a replica only as invalidated, if the catalog rows that it needs were removed meanwhile', async () => {
-    await stop('r1');
-    await cluster.sql('create table short_lived ()');
-    await cluster.sql('drop table short_lived');
-    await eventually('the primary has forgotten the replica', async () => {
-      const [row] = await cluster.sql('select count(catalog_xmin)::int as n from pg_replication_slots');
-      return row!['n'] === 0;
-    });
-    await cluster.sql('vacuum pg_class');
-    await cluster.sql('checkpoint');
-    await computes.start('r1');
-    const reasons = 'select invalidation_reason from pg_replication_slots order by slot_name';
-    await eventually('the conflict is replayed', async () => (await ask('r1', reasons))[0] !== null);
-    assert.deepEqual(await ask('r1', reasons), ['rows_removed', null]);
-  });
+  thorough(
+    'a logical slot of a replica only as invalidated, if the catalog rows that it needs were removed meanwhile',
+    async () => {
+      await stop('r1');
+      await cluster.sql('create table short_lived ()');
+      await cluster.sql('drop table short_lived');
+      await eventually('the primary has forgotten the replica', async () => {
+        const [row] = await cluster.sql('select count(catalog_xmin)::int as n from pg_replication_slots');
+        return row!['n'] === 0;
+      });
+      await cluster.sql('vacuum pg_class');
+      await cluster.sql('checkpoint');
+      await computes.start('r1');
+      const reasons = 'select invalidation_reason from pg_replication_slots order by slot_name';
+      await eventually('the conflict is replayed', async () => (await ask('r1', reasons))[0] !== null);
+      assert.deepEqual(await ask('r1', reasons), ['rows_removed', null]);
+    },
+  );
 });

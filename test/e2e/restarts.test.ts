@@ -110,7 +110,7 @@ describe('restarts', function () {
       await ask('r1', 'select pg_wal_replay_resume()');
     });
 
-    it("keep the replica's delay, also one that it got from a reload", async () => {
+    thorough("keep the replica's delay, also one that it got from a reload", async () => {
       await pay('due');
       await shows('r1', STATE, 'due');
       await run('config', 'set', `${DELAY}=1h`);
@@ -150,7 +150,7 @@ describe('restarts', function () {
       assert.equal((await computes.report('r1')).cache?.coldReason, null);
     });
 
-    it('as a replica show what the compute had as the primary, whatever its delay', async () => {
+    thorough('as a replica show what the compute had as the primary, whatever its delay', async () => {
       await run('config', 'set', `${DELAY}=1h`);
       await pay('last');
       await cluster.sql('insert into cart values (1)');

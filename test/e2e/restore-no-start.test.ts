@@ -10,6 +10,7 @@ import { aurora, type CliResult } from '../commands/cli.js';
 import { eventually, PATIENCE_MS, TestCluster } from '../helpers/cluster.js';
 import { withStorageSettings } from '../helpers/storage-settings.js';
 import { succeeded } from '../helpers/fixture.js';
+import { thorough } from '../helpers/thorough.js';
 
 const MIB = 1024 * 1024;
 
@@ -63,7 +64,7 @@ describe('a restore to a branch that cannot start', function () {
     await ok('branch', 'delete', 'damaged');
   });
 
-  it('still makes the storage nodes name the new main, which is how gateways find it', async () => {
+  thorough('still makes the storage nodes name the new main, which is how gateways find it', async () => {
     await ok('branch', 'create', 'next');
     await sqlOn('next', 'create table of_next ()');
     const volumeId = volumeOf('next');

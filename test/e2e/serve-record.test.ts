@@ -9,6 +9,7 @@ import { statusOn } from '../hosts/cluster.js';
 import { whyNoHosts } from '../hosts/network.js';
 import { MEMBERS, ServedHosts } from '../hosts/served.js';
 import { printOnFailure } from '../helpers/fixture.js';
+import { thorough } from '../helpers/thorough.js';
 
 const API_PORT = '8080';
 
@@ -95,7 +96,7 @@ describe("the cluster's record of what should run", function () {
     assert.equal(await apiStatus(3, key), '200');
   });
 
-  it("loses the primary's host by one command, which passes its branches on", async () => {
+  thorough("loses the primary's host by one command, which passes its branches on", async () => {
     await aurora(
       3,
       'promote',
@@ -118,7 +119,7 @@ describe("the cluster's record of what should run", function () {
     );
   });
 
-  it('keeps a removed host out, with or without its volume, until it is added again', async () => {
+  thorough('keeps a removed host out, with or without its volume, until it is added again', async () => {
     assert.equal(await served.signal(3, 'SIGTERM'), 0);
     served.start(3);
     await served.says(3, /was removed from the cluster/);
@@ -136,7 +137,7 @@ describe("the cluster's record of what should run", function () {
     ]);
   });
 
-  it('shrinks to one host, past one that is lost and comes back', async () => {
+  thorough('shrinks to one host, past one that is lost and comes back', async () => {
     await served.powerOff(3);
     await aurora(2, 'host', 'remove', address(3));
     served.start(3);

@@ -16,6 +16,7 @@ import { wantedIn } from '../../src/base/daemon/wanted-file.js';
 import { aurora, mustRun, processesWith, type CliResult } from '../commands/cli.js';
 import { eventually, PATIENCE_MS } from '../helpers/cluster.js';
 import { printOnFailure, useDirectory } from '../helpers/fixture.js';
+import { thorough } from '../helpers/thorough.js';
 
 const [USER, PASSWORD, DATABASE] = ['Ünal', 'voilà, the job', 'my "shop"'];
 
@@ -262,7 +263,7 @@ describe('aurora serve on one host', function () {
     assert.deepEqual(await query('table t'), [{ place: 'main' }]);
   });
 
-  it('restores by its settings, if its own backups go to another place', async () => {
+  thorough('restores by its settings, if its own backups go to another place', async () => {
     child!.kill('SIGTERM');
     await ended;
     rmSync(root, { recursive: true });

@@ -15,6 +15,7 @@ import { eventually, PATIENCE_MS, type TestCluster } from '../helpers/cluster.js
 import { PASSWORD, SqlGateway, startWithApp, urlOf } from '../helpers/serverless.js';
 import { printOnFailure } from '../helpers/fixture.js';
 import { withApiKeys } from '../helpers/api-keys.js';
+import { thorough } from '../helpers/thorough.js';
 
 const STATE = `select session_user, current_user, current_schemas(false)::text path, current_setting('app.tenant', true) tenant,
   has_table_privilege('item', 'delete') may_delete, to_regclass('pg_temp.mine')::text temporary,
@@ -181,47 +182,53 @@ describe('a login through the gateway', function () {
     assert.deepEqual(await cluster.sql(`select from pg_stat_activity where usename = 'app'`), []);
   });
 
-  it('has one URL from the command, the API and the library, which reaches the branch or fails when it loses a part', async () => {
-    const create = ['branch', 'create', 'dev', '-D', cluster.layout.root, '-d', 'shop', '--json'];
-    const { stdout } = await aurora([...create, '--role', 'app', '--password']);
-    const made = JSON.parse(stdout) as { url: string; port: number; connection: { port: number } };
-    assert.match(
-      made.url,
-      /^postgresql:\/\/app\.ep-[\w-]+:\w+@localhost:\d+\/shop\?options=endpoint%3Dep-[\w-]+$/,
-    );
-    assert.equal(made.connection.port, made.port);
-    await neon(made.url)`insert into item values (77)`;
-    const added = 'select id from item where id = 77';
-    assert.deepEqual([await query(made.url, added), await admin(added)], [[{ id: 77 }], []]);
+  thorough(
+    'has one URL from the command, the API and the library, which reaches the branch or fails when it loses a part',
+    async () => {
+      const create = ['branch', 'create', 'dev', '-D', cluster.layout.root, '-d', 'shop', '--json'];
+      const { stdout } = await aurora([...create, '--role', 'app', '--password']);
+      const made = JSON.parse(stdout) as { url: string; port: number; connection: { port: number } };
+      assert.match(
+        made.url,
+        /^postgresql:\/\/app\.ep-[\w-]+:\w+@localhost:\d+\/shop\?options=endpoint%3Dep-[\w-]+$/,
+      );
+      assert.equal(made.connection.port, made.port);
+      await neon(made.url)`insert into item values (77)`;
+      const added = 'select id from item where id = 77';
+      assert.deepEqual([await query(made.url, added), await admin(added)], [[{ id: 77 }], []]);
 
-    const library = await openCluster(cluster.layout.root);
-    assert.equal((await library.branch('dev')).url, made.url);
-    await library.close();
-    const { key } = withApiKeys(cluster.layout.root, (keys) => keys.create('ci', { isRestricted: false }));
-    const listen = `127.0.0.1:${await freePort()}`;
-    const api = new ApiServer(cluster.layout.root, ['--listen', listen]);
-    await api.start();
-    const got = await aurora(['branch', 'get', 'dev', '--api', `http://${listen}`, '--json'], {
-      env: { AURORA_API_KEY: key },
-    }).finally(() => api.stop());
-    assert.equal((JSON.parse(got.stdout) as { url: string }).url, made.url);
+      const library = await openCluster(cluster.layout.root);
+      assert.equal((await library.branch('dev')).url, made.url);
+      await library.close();
+      const { key } = withApiKeys(cluster.layout.root, (keys) => keys.create('ci', { isRestricted: false }));
+      const listen = `127.0.0.1:${await freePort()}`;
+      const api = new ApiServer(cluster.layout.root, ['--listen', listen]);
+      await api.start();
+      const got = await aurora(['branch', 'get', 'dev', '--api', `http://${listen}`, '--json'], {
+        env: { AURORA_API_KEY: key },
+      }).finally(() => api.stop());
+      assert.equal((JSON.parse(got.stdout) as { url: string }).url, made.url);
 
-    // With main's password, so that only the URL's form protects main.
-    const changed = (parts: Partial<URL>): string =>
-      Object.assign(new URL(made.url), { password: PASSWORD }, parts).href;
-    const { password } = new URL(made.url);
-    for (const url of [changed({ password, search: '' }), changed({ password, username: 'app' })])
-      assert.deepEqual([await query(url, added), await neon(url).query(added)], [[{ id: 77 }], [{ id: 77 }]]);
-    for (const [parts, refusal] of [
-      [{ username: 'app', search: '' }, /no branch is named/],
-      [{ search: '?options=branch%3Dmain' }, /two branches are named/],
-    ] as const) {
-      await assert.rejects(query(changed(parts), added), refusal);
-      await assert.rejects(neon(changed(parts)).query(added), refusal);
-    }
-    await assert.rejects(query(changed({ port: `${cluster.port}` }), added), { code: '28P01' });
+      // With main's password, so that only the URL's form protects main.
+      const changed = (parts: Partial<URL>): string =>
+        Object.assign(new URL(made.url), { password: PASSWORD }, parts).href;
+      const { password } = new URL(made.url);
+      for (const url of [changed({ password, search: '' }), changed({ password, username: 'app' })])
+        assert.deepEqual(
+          [await query(url, added), await neon(url).query(added)],
+          [[{ id: 77 }], [{ id: 77 }]],
+        );
+      for (const [parts, refusal] of [
+        [{ username: 'app', search: '' }, /no branch is named/],
+        [{ search: '?options=branch%3Dmain' }, /two branches are named/],
+      ] as const) {
+        await assert.rejects(query(changed(parts), added), refusal);
+        await assert.rejects(neon(changed(parts)).query(added), refusal);
+      }
+      await assert.rejects(query(changed({ port: `${cluster.port}` }), added), { code: '28P01' });
 
-    await gateway.stop();
-    assert.equal(new URL((await cluster.manager.branches.get('dev')).url!).port, `${made.port}`);
-  });
+      await gateway.stop();
+      assert.equal(new URL((await cluster.manager.branches.get('dev')).url!).port, `${made.port}`);
+    },
+  );
 });

@@ -22,7 +22,7 @@ import { aurora } from '../commands/cli.js';
 import { auditBank, createBank, runBank } from '../helpers/bank.js';
 import { eventually, PATIENCE_MS, TestCluster } from '../helpers/cluster.js';
 import { withEnvironment } from '../helpers/storage-settings.js';
-import { THOROUGH } from '../helpers/thorough.js';
+import { THOROUGH, thorough } from '../helpers/thorough.js';
 import { gone } from '../../src/base/daemon/pid-file.js';
 import { computeDaemonName } from '../../src/cluster/directory/running.js';
 import type { StopMode } from '../../src/postgres/process.js';
@@ -262,82 +262,88 @@ describe('e2e: on stop and start,', function () {
     await audit();
   });
 
-  it('settings that would prevent a start are refused when they are wrong, and left out when they cannot be met', async () => {
-    const file = path.join(cluster.computeDir, 'pgdata', 'postgresql.conf');
-    const good = await fs.readFile(file, 'utf8');
-    const reload = async (text: string): Promise<void> => {
-      await fs.writeFile(file, text);
-      await controlRequest(controlSocketPath(cluster.socketDir, 'primary'), 'POST', '/reload', PATIENCE_MS);
-    };
-    for (const [line, why] of [
-      [`work_mem = 'lots'`, /invalid value for parameter "work_mem"/],
-      [`include 'gone.conf'`, /gone\.conf/],
-      [`include '${path.dirname(file)}/mine.conf'`, /give its name relative/],
-    ] as const) {
-      await fs.writeFile(path.join(path.dirname(file), 'mine.conf'), 'work_mem = 5MB\n');
-      await assert.rejects(
-        reload(`${good}${line}\n`),
-        (err) => isDbError(err, 'COMPUTE_BAD_SETTINGS') && why.test(err.message),
-      );
-    }
-    await reload(`${good}include 'mine.conf'\n`);
-    await stopCompute();
-    await fs.appendFile(file, 'maintenance_work_mem = 88MB\n');
-    await fs.appendFile(path.join(path.dirname(file), 'mine.conf'), 'hash_mem_multiplier = 3\n');
-    await cluster.start();
-    assert.equal(await setting('work_mem'), '5120');
-    assert.equal(await setting('maintenance_work_mem'), '90112', 'edited while it was stopped');
+  thorough(
+    'settings that would prevent a start are refused when they are wrong, and left out when they cannot be met',
+    async () => {
+      const file = path.join(cluster.computeDir, 'pgdata', 'postgresql.conf');
+      const good = await fs.readFile(file, 'utf8');
+      const reload = async (text: string): Promise<void> => {
+        await fs.writeFile(file, text);
+        await controlRequest(controlSocketPath(cluster.socketDir, 'primary'), 'POST', '/reload', PATIENCE_MS);
+      };
+      for (const [line, why] of [
+        [`work_mem = 'lots'`, /invalid value for parameter "work_mem"/],
+        [`include 'gone.conf'`, /gone\.conf/],
+        [`include '${path.dirname(file)}/mine.conf'`, /give its name relative/],
+      ] as const) {
+        await fs.writeFile(path.join(path.dirname(file), 'mine.conf'), 'work_mem = 5MB\n');
+        await assert.rejects(
+          reload(`${good}${line}\n`),
+          (err) => isDbError(err, 'COMPUTE_BAD_SETTINGS') && why.test(err.message),
+        );
+      }
+      await reload(`${good}include 'mine.conf'\n`);
+      await stopCompute();
+      await fs.appendFile(file, 'maintenance_work_mem = 88MB\n');
+      await fs.appendFile(path.join(path.dirname(file), 'mine.conf'), 'hash_mem_multiplier = 3\n');
+      await cluster.start();
+      assert.equal(await setting('work_mem'), '5120');
+      assert.equal(await setting('maintenance_work_mem'), '90112', 'edited while it was stopped');
 
-    // Nothing of the daemon's own may be in the way of the user's databases.
-    await cluster.sql('create database of_mine');
-    await cluster.sql(`alter system set port = 1`);
-    await cluster.sql(`alter system set shared_preload_libraries = 'not_there'`);
-    await cluster.sql(`alter system set max_wal_senders = 0`);
-    await cluster.sql(`alter system set shared_buffers = '3000GB'`);
-    const authority = await CertificateAuthority.create(path.join(cluster.root, 'authority'), 'for clients');
-    const { certFile } = await authority.issue('node:db', ['localhost']);
-    for (const name of ['server.crt', 'server.key']) {
-      const { uid, gid } = await fs.stat(file);
-      await fs.copyFile(certFile, path.join(path.dirname(file), name));
-      await fs.chown(path.join(path.dirname(file), name), uid, gid);
-    }
-    await cluster.sql('alter system set ssl = on');
-    const problem = async (): Promise<string | null> => (await cluster.status()).computes[0]!.problem;
-    const before = cluster.postgresPid()!;
-    const victim = (await cluster.client()) as pg.Client & { processID: number };
-    process.kill(victim.processID, 'SIGKILL'); // a crash, which is no reason to do without the database
-    await eventually('it continues', async () => {
-      const [compute] = (await cluster.status()).computes;
-      return compute!.state === 'running' && compute!.postgresPid !== before;
-    });
-    const said = (await problem())!;
-    assert.match(said, /"shared_preload_libraries" in postgresql\.auto\.conf.*"not_there"/);
-    assert.match(said, /"shared_buffers" in postgresql\.auto\.conf.*aurora config reset shared_buffers/);
-    assert.equal(await setting('max_wal_senders'), '10');
-    assert.equal(await setting('ssl'), 'on', 'the files were in the volume before the setting was');
-    await stopCompute();
-    const stored = ['port', 'shared_preload_libraries', 'max_wal_senders', 'shared_buffers'];
-    await assert.rejects(resetAtNextStart(cluster.layout.root, ['shared_bufers']), /unrecognized/);
-    await cluster.start();
-    // Another ALTER SYSTEM keeps what this start left out; one about it does not.
-    await cluster.sql(`alter system set work_mem = '6MB'`);
-    await cluster.sql(`alter system reset shared_preload_libraries`);
-    await stopCompute();
-    await cluster.start();
-    assert.equal(await setting('work_mem'), '6144');
-    assert.match((await problem())!, /"max_wal_senders".*"shared_buffers"/);
-    assert.doesNotMatch((await problem())!, /shared_preload_libraries/);
-    await cluster.sql('alter system reset work_mem');
-    await stopCompute();
-    await resetAtNextStart(cluster.layout.root, stored);
-    await cluster.start();
-    assert.equal(await setting('maintenance_work_mem'), '90112', 'the volume has the edits');
-    assert.equal(await setting('hash_mem_multiplier'), '3');
-    assert.equal(existsSync(cluster.layout.resets), false);
-    assert.equal(await problem(), null);
-    assert.equal(await setting('max_wal_senders'), '10');
-    await audit();
-  });
+      // Nothing of the daemon's own may be in the way of the user's databases.
+      await cluster.sql('create database of_mine');
+      await cluster.sql(`alter system set port = 1`);
+      await cluster.sql(`alter system set shared_preload_libraries = 'not_there'`);
+      await cluster.sql(`alter system set max_wal_senders = 0`);
+      await cluster.sql(`alter system set shared_buffers = '3000GB'`);
+      const authority = await CertificateAuthority.create(
+        path.join(cluster.root, 'authority'),
+        'for clients',
+      );
+      const { certFile } = await authority.issue('node:db', ['localhost']);
+      for (const name of ['server.crt', 'server.key']) {
+        const { uid, gid } = await fs.stat(file);
+        await fs.copyFile(certFile, path.join(path.dirname(file), name));
+        await fs.chown(path.join(path.dirname(file), name), uid, gid);
+      }
+      await cluster.sql('alter system set ssl = on');
+      const problem = async (): Promise<string | null> => (await cluster.status()).computes[0]!.problem;
+      const before = cluster.postgresPid()!;
+      const victim = (await cluster.client()) as pg.Client & { processID: number };
+      process.kill(victim.processID, 'SIGKILL'); // a crash, which is no reason to do without the database
+      await eventually('it continues', async () => {
+        const [compute] = (await cluster.status()).computes;
+        return compute!.state === 'running' && compute!.postgresPid !== before;
+      });
+      const said = (await problem())!;
+      assert.match(said, /"shared_preload_libraries" in postgresql\.auto\.conf.*"not_there"/);
+      assert.match(said, /"shared_buffers" in postgresql\.auto\.conf.*aurora config reset shared_buffers/);
+      assert.equal(await setting('max_wal_senders'), '10');
+      assert.equal(await setting('ssl'), 'on', 'the files were in the volume before the setting was');
+      await stopCompute();
+      const stored = ['port', 'shared_preload_libraries', 'max_wal_senders', 'shared_buffers'];
+      await assert.rejects(resetAtNextStart(cluster.layout.root, ['shared_bufers']), /unrecognized/);
+      await cluster.start();
+      // Another ALTER SYSTEM keeps what this start left out; one about it does not.
+      await cluster.sql(`alter system set work_mem = '6MB'`);
+      await cluster.sql(`alter system reset shared_preload_libraries`);
+      await stopCompute();
+      await cluster.start();
+      assert.equal(await setting('work_mem'), '6144');
+      assert.match((await problem())!, /"max_wal_senders".*"shared_buffers"/);
+      assert.doesNotMatch((await problem())!, /shared_preload_libraries/);
+      await cluster.sql('alter system reset work_mem');
+      await stopCompute();
+      await resetAtNextStart(cluster.layout.root, stored);
+      await cluster.start();
+      assert.equal(await setting('maintenance_work_mem'), '90112', 'the volume has the edits');
+      assert.equal(await setting('hash_mem_multiplier'), '3');
+      assert.equal(existsSync(cluster.layout.resets), false);
+      assert.equal(await problem(), null);
+      assert.equal(await setting('max_wal_senders'), '10');
+      await audit();
+    },
+  );
 
   it('a start fails without a library that the last one has loaded, and the hint leads on', async () => {
     const run = (...args: string[]): ReturnType<typeof aurora> =>
@@ -388,37 +394,46 @@ describe('e2e: on stop and start,', function () {
     assert.equal(await setting('ssl'), 'on');
   });
 
-  it('only the faulty lines of included files are left out, wherever these are, and no file is changed', async () => {
-    const data = path.join(cluster.computeDir, 'pgdata');
-    const outside = path.join(cluster.root, 'site.conf');
-    const nested = path.join(cluster.root, 'site.d', 'more.conf');
-    const reload = (): Promise<unknown> =>
-      controlRequest(controlSocketPath(cluster.socketDir, 'primary'), 'POST', '/reload', PATIENCE_MS);
-    const problem = async (): Promise<string> => (await cluster.status()).computes[0]!.problem ?? '';
-    const good = await fs.readFile(path.join(data, 'postgresql.conf'), 'utf8');
-    await fs.mkdir(path.dirname(nested));
-    await fs.writeFile(outside, `include_dir 'site.d'\ntemp_buffers = 9MB\n`);
-    await fs.writeFile(path.join(data, 'postgresql.conf'), `${good}include '${outside}'\n`);
-    await stopCompute();
-    await cluster.start();
-    await stopCompute();
-    await fs.writeFile(outside, `include_dir 'site.d'\ntemp_buffers = lots\nrandom_page_cost = 2\n`);
-    const faults = `wal_level = minimal\nmax_wal_senders = 0\ndata_directory = '${cluster.root}/none'\n`;
-    await fs.writeFile(nested, `${faults}no_such = 1\n`);
-    await cluster.start();
-    const names = ['temp_buffers', 'random_page_cost', 'wal_level', 'max_wal_senders', 'hash_mem_multiplier'];
-    assert.deepEqual(await Promise.all(names.map(setting)), ['1152', '2', 'replica', '10', '3']);
-    assert.match(await problem(), /"temp_buffers" in \S+site\.conf, it is as at the last good start/);
-    assert.match(await problem(), /"no_such" in file "\S+more\.conf" line 4/);
-    assert.equal(await fs.readFile(nested, 'utf8'), `${faults}no_such = 1\n`);
-    await fs.rm(nested);
-    await fs.writeFile(outside, 'random_page_cost = 3\n');
-    await reload();
-    await eventually('the corrected file is read', async () => (await setting('random_page_cost')) === '3');
-    assert.doesNotMatch(await problem(), /does not start/);
-    await fs.writeFile(path.join(data, 'postgresql.conf'), good);
-    await reload();
-  });
+  thorough(
+    'only the faulty lines of included files are left out, wherever these are, and no file is changed',
+    async () => {
+      const data = path.join(cluster.computeDir, 'pgdata');
+      const outside = path.join(cluster.root, 'site.conf');
+      const nested = path.join(cluster.root, 'site.d', 'more.conf');
+      const reload = (): Promise<unknown> =>
+        controlRequest(controlSocketPath(cluster.socketDir, 'primary'), 'POST', '/reload', PATIENCE_MS);
+      const problem = async (): Promise<string> => (await cluster.status()).computes[0]!.problem ?? '';
+      const good = await fs.readFile(path.join(data, 'postgresql.conf'), 'utf8');
+      await fs.mkdir(path.dirname(nested));
+      await fs.writeFile(outside, `include_dir 'site.d'\ntemp_buffers = 9MB\n`);
+      await fs.writeFile(path.join(data, 'postgresql.conf'), `${good}include '${outside}'\n`);
+      await stopCompute();
+      await cluster.start();
+      await stopCompute();
+      await fs.writeFile(outside, `include_dir 'site.d'\ntemp_buffers = lots\nrandom_page_cost = 2\n`);
+      const faults = `wal_level = minimal\nmax_wal_senders = 0\ndata_directory = '${cluster.root}/none'\n`;
+      await fs.writeFile(nested, `${faults}no_such = 1\n`);
+      await cluster.start();
+      const names = [
+        'temp_buffers',
+        'random_page_cost',
+        'wal_level',
+        'max_wal_senders',
+        'hash_mem_multiplier',
+      ];
+      assert.deepEqual(await Promise.all(names.map(setting)), ['1152', '2', 'replica', '10', '3']);
+      assert.match(await problem(), /"temp_buffers" in \S+site\.conf, it is as at the last good start/);
+      assert.match(await problem(), /"no_such" in file "\S+more\.conf" line 4/);
+      assert.equal(await fs.readFile(nested, 'utf8'), `${faults}no_such = 1\n`);
+      await fs.rm(nested);
+      await fs.writeFile(outside, 'random_page_cost = 3\n');
+      await reload();
+      await eventually('the corrected file is read', async () => (await setting('random_page_cost')) === '3');
+      assert.doesNotMatch(await problem(), /does not start/);
+      await fs.writeFile(path.join(data, 'postgresql.conf'), good);
+      await reload();
+    },
+  );
 
   it('a renamed superuser is asked for, and then remembered', async () => {
     await cluster.sql('create role helper superuser login');
@@ -471,53 +486,57 @@ describe('e2e: on stop and start,', function () {
     await cluster.amcheck();
   });
 
-  it('the compute starts, stores settings and sleeps whatever the session defaults are, and commands can undo them', async () => {
-    const run = (...args: string[]): ReturnType<typeof aurora> =>
-      aurora([...args, '-D', cluster.layout.root]);
-    const defaults = Object.entries({
-      statement_timeout: '1',
-      lock_timeout: '1',
-      transaction_timeout: '1',
-      idle_session_timeout: '1',
-      idle_in_transaction_session_timeout: '1',
-      search_path: 'trap, pg_catalog',
-      default_transaction_read_only: 'on',
-      default_transaction_isolation: 'serializable',
-      default_transaction_deferrable: 'on',
-      DateStyle: 'German',
-      IntervalStyle: 'iso_8601',
-      client_encoding: 'SJIS',
-      standard_conforming_strings: 'off',
-      debug_parallel_query: 'on',
-      session_preload_libraries: 'not_there',
-      local_preload_libraries: 'not_there',
-    });
-    const me = `"${cluster.superuser}"`;
-    await cluster.sql('create database last');
-    const session = await cluster.client('last');
-    await assert.rejects(session.query(`alter role ${me} nologin`), /must keep LOGIN/);
-    await session.query(`create role nobody login; alter role nobody nologin;
+  thorough(
+    'the compute starts, stores settings and sleeps whatever the session defaults are, and commands can undo them',
+    async () => {
+      const run = (...args: string[]): ReturnType<typeof aurora> =>
+        aurora([...args, '-D', cluster.layout.root]);
+      const defaults = Object.entries({
+        statement_timeout: '1',
+        lock_timeout: '1',
+        transaction_timeout: '1',
+        idle_session_timeout: '1',
+        idle_in_transaction_session_timeout: '1',
+        search_path: 'trap, pg_catalog',
+        default_transaction_read_only: 'on',
+        default_transaction_isolation: 'serializable',
+        default_transaction_deferrable: 'on',
+        DateStyle: 'German',
+        IntervalStyle: 'iso_8601',
+        client_encoding: 'SJIS',
+        standard_conforming_strings: 'off',
+        debug_parallel_query: 'on',
+        session_preload_libraries: 'not_there',
+        local_preload_libraries: 'not_there',
+      });
+      const me = `"${cluster.superuser}"`;
+      await cluster.sql('create database last');
+      const session = await cluster.client('last');
+      await assert.rejects(session.query(`alter role ${me} nologin`), /must keep LOGIN/);
+      await session.query(`create role nobody login; alter role nobody nologin;
       create schema trap; create view trap.pg_settings as select 1 / 0;
       create function trap.refuse() returns event_trigger language plpgsql as 'begin raise ''no login''; end';
       create event trigger refuse on login execute function trap.refuse();
       alter role ${me} connection limit 0; alter role ${me} set role = nobody; alter database last connection limit 0;
       alter database postgres rename to former`);
-    const { rows } = await session.query<{ datname: string }>(
-      `select datname from pg_database where datname <> 'last'`,
-    );
-    for (const { datname } of rows) await session.query(`alter database ${datname} allow_connections false`);
-    for (const [name, value] of defaults)
-      for (const level of ['system', `role ${me}`, 'database last'])
-        await session.query(`alter ${level} set ${name} = ${value}`);
-    await stopCompute();
-    await cluster.start();
-    succeeded(await run('config', 'set', 'work_mem=7777kB'));
-    await suspendCompute(cluster.layout.root, 'primary', PATIENCE_MS);
-    assert.equal((await run('config', 'get', 'work_mem')).stdout, '7777kB\n');
-    const { computes } = JSON.parse((await run('status', '--json')).stdout) as ClusterReport;
-    assert.deepEqual([computes[0]!.problem, typeof computes[0]!.cacheHitRatio], [null, 'number']);
-    succeeded(await run('config', 'reset', ...defaults.map(([name]) => name)));
-  });
+      const { rows } = await session.query<{ datname: string }>(
+        `select datname from pg_database where datname <> 'last'`,
+      );
+      for (const { datname } of rows)
+        await session.query(`alter database ${datname} allow_connections false`);
+      for (const [name, value] of defaults)
+        for (const level of ['system', `role ${me}`, 'database last'])
+          await session.query(`alter ${level} set ${name} = ${value}`);
+      await stopCompute();
+      await cluster.start();
+      succeeded(await run('config', 'set', 'work_mem=7777kB'));
+      await suspendCompute(cluster.layout.root, 'primary', PATIENCE_MS);
+      assert.equal((await run('config', 'get', 'work_mem')).stdout, '7777kB\n');
+      const { computes } = JSON.parse((await run('status', '--json')).stdout) as ClusterReport;
+      assert.deepEqual([computes[0]!.problem, typeof computes[0]!.cacheHitRatio], [null, 'number']);
+      succeeded(await run('config', 'reset', ...defaults.map(([name]) => name)));
+    },
+  );
 
   it('a destroyed cluster leaves nothing behind', async () => {
     const { root } = cluster;

@@ -9,8 +9,11 @@ import { eventually, PATIENCE_MS, TestCluster } from '../helpers/cluster.js';
 import { startPlainPostgres } from '../helpers/plain-postgres.js';
 import { withStorageSettings } from '../helpers/storage-settings.js';
 import { printOnFailure } from '../helpers/fixture.js';
+import { THOROUGH } from '../helpers/thorough.js';
 
 const SETTINGS = { logFileBytes: 200_000, branches: { idleMs: 1000 }, gossip: { intervalMs: 200 } };
+/** Whether the node is stopped when it loses them. */
+const ROUNDS = THOROUGH ? [true, true, false, false] : [true, false];
 const FILLER = `select pg_logical_emit_message(true, 'filler', repeat('x', 250000))`;
 
 describe('e2e: lost WAL files', function () {
@@ -68,7 +71,7 @@ describe('e2e: lost WAL files', function () {
     const load = runBank([await cluster.client()], 1_000_000, stop.signal, LONG_IDLE_MS);
     const branches = ['main', 'open', 'closed'];
     try {
-      for (const isStopped of [true, true, false, false]) {
+      for (const isStopped of ROUNDS) {
         for (const branch of ['main', 'open'])
           await sqlOn(branch, FILLER, FILLER, 'insert into visit default values');
         await useAndClose('closed');
@@ -96,7 +99,8 @@ describe('e2e: lost WAL files', function () {
     for (const id of ['2', '3']) for (const branch of branches) removeFirstFiles(id, branch);
     await withStorageSettings(SETTINGS, () => cluster.start());
     await auditBank(await cluster.client(), acknowledged, unknown);
-    for (const branch of branches) assert.equal(await sqlOn(branch, 'select count(*) from visit'), '4\n');
+    for (const branch of branches)
+      assert.equal(await sqlOn(branch, 'select count(*) from visit'), `${ROUNDS.length}\n`);
   });
 
   it('of all nodes are reported with a way out, which works', async () => {
@@ -113,7 +117,7 @@ describe('e2e: lost WAL files', function () {
     await ok('export', '--branch', 'closed', '-D', target);
     const plain = await startPlainPostgres({ copyOf: target });
     try {
-      assert.deepEqual(await plain.sql('select count(*)::int as n from visit'), [{ n: 5 }]);
+      assert.deepEqual(await plain.sql('select count(*)::int as n from visit'), [{ n: ROUNDS.length + 1 }]);
     } finally {
       await plain.destroy();
     }

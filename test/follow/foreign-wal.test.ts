@@ -5,7 +5,7 @@ import path from 'node:path';
 import { parseLsn } from '../../src/engine/lsn.js';
 import { eventually, type TestCluster } from '../helpers/cluster.js';
 import { withStorageSettings } from '../helpers/storage-settings.js';
-import { THOROUGH } from '../helpers/thorough.js';
+import { THOROUGH, thorough } from '../helpers/thorough.js';
 import { replayed, Source } from './source.js';
 import { useColdStarts } from '../helpers/cold-starts.js';
 import { printOnFailure } from '../helpers/fixture.js';
@@ -96,27 +96,30 @@ describe("a cluster that replays another server's WAL", function () {
     });
   });
 
-  it('starts its standby from a checkpoint of an earlier timeline, and from one of the present', async () => {
-    await cluster.stop();
-    await source.stop('fast');
-    // The checkpoint after a promotion is spread over minutes, if replay has left enough dirty buffers.
-    await source.start();
-    await source.value('create table filler as select generate_series(1, 100000)');
-    await source.stop('immediate');
-    await source.failOver();
-    await cluster.start();
-    await assertFollows();
-    const startsOn = async (): Promise<unknown> => {
-      const lsn = parseLsn(await source.mark());
-      await cluster.withNode('1', (node) => node.waitApplied({ lsn, timeoutMs: 60_000 }));
-      await cluster.manager.restart();
+  thorough(
+    'starts its standby from a checkpoint of an earlier timeline, and from one of the present',
+    async () => {
+      await cluster.stop();
+      await source.stop('fast');
+      // The checkpoint after a promotion is spread over minutes, if replay has left enough dirty buffers.
+      await source.start();
+      await source.value('create table filler as select generate_series(1, 100000)');
+      await source.stop('immediate');
+      await source.failOver();
+      await cluster.start();
       await assertFollows();
-      return (await cluster.sql('select timeline_id from pg_control_checkpoint()'))[0]!['timeline_id'];
-    };
-    assert.equal(await startsOn(), 3);
-    await source.value('checkpoint');
-    assert.equal(await startsOn(), 4);
-  });
+      const startsOn = async (): Promise<unknown> => {
+        const lsn = parseLsn(await source.mark());
+        await cluster.withNode('1', (node) => node.waitApplied({ lsn, timeoutMs: 60_000 }));
+        await cluster.manager.restart();
+        await assertFollows();
+        return (await cluster.sql('select timeline_id from pg_control_checkpoint()'))[0]!['timeline_id'];
+      };
+      assert.equal(await startsOn(), 3);
+      await source.value('checkpoint');
+      assert.equal(await startsOn(), 4);
+    },
+  );
 
   it('keeps the history from the last checkpoint on, beyond its retention', async () => {
     // The source must not begin a checkpoint by itself.

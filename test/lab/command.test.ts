@@ -121,7 +121,7 @@ describe('aurora lab', function () {
     assert.deepEqual(await fs.readdir(temporary), []);
   });
 
-  it('cleans up and writes nothing when it is interrupted', async () => {
+  thorough('cleans up and writes nothing when it is interrupted', async () => {
     const { status, stderr } = await endedBy('SIGINT', 'interrupted');
     assert.equal(status, 130, stderr);
     assert.match(stderr, /error: interrupted by SIGINT\n$/);

@@ -5,6 +5,7 @@ import path from 'node:path';
 import { LabBench } from '../../lab/servers/bench.js';
 import { sql } from '../../lab/servers/sessions.js';
 import type { DiskCounts } from '../../src/experiment/index.js';
+import { thorough } from '../helpers/thorough.js';
 
 const PLAN = { quick: true, rounds: 1, seconds: 1 };
 
@@ -59,51 +60,54 @@ describe('a remote disk', function () {
     assert.ok((await server.counters()).disk!.syncs >= before + 20);
   });
 
-  it('has what PostgreSQL has synced, and returns it when the cache is cold, at its latency and bandwidth', async () => {
-    await assert.rejects(bench.postgres({ remoteDisk: { latency: 1 } as object }), /no option "latency"/);
-    const server = await bench.postgres({
-      remoteDisk: { roundTripUs: 2000, bytesPerSecond: 1e7, kernelCache: true },
-    });
-    const [dataDir, files] = [server.primary.dir, `${server.host}-disk/files`];
-    const counts = async (): Promise<DiskCounts> => (await server.counters()).disk!;
-    const client = await server.client();
-    await client.query('create table t as select i, md5(i::text) from generate_series(1, 20000) i');
-    const before = await counts();
-    await client.query('insert into t values (0)');
-    const after = await counts();
-    assert.ok(after.syncs > before.syncs, 'a commit waits for the disk');
-    assert.ok(after.logBytes - before.logBytes >= 4096, 'log leaves in whole pages');
-    assert.equal(after.pageBytes, before.pageBytes, 'pages wait for a checkpoint');
-    await client.query('drop table if exists u; create table u (); drop table u; checkpoint');
-    assert.ok((await counts()).pageBytes - after.pageBytes > 1_000_000);
+  thorough(
+    'has what PostgreSQL has synced, and returns it when the cache is cold, at its latency and bandwidth',
+    async () => {
+      await assert.rejects(bench.postgres({ remoteDisk: { latency: 1 } as object }), /no option "latency"/);
+      const server = await bench.postgres({
+        remoteDisk: { roundTripUs: 2000, bytesPerSecond: 1e7, kernelCache: true },
+      });
+      const [dataDir, files] = [server.primary.dir, `${server.host}-disk/files`];
+      const counts = async (): Promise<DiskCounts> => (await server.counters()).disk!;
+      const client = await server.client();
+      await client.query('create table t as select i, md5(i::text) from generate_series(1, 20000) i');
+      const before = await counts();
+      await client.query('insert into t values (0)');
+      const after = await counts();
+      assert.ok(after.syncs > before.syncs, 'a commit waits for the disk');
+      assert.ok(after.logBytes - before.logBytes >= 4096, 'log leaves in whole pages');
+      assert.equal(after.pageBytes, before.pageBytes, 'pages wait for a checkpoint');
+      await client.query('drop table if exists u; create table u (); drop table u; checkpoint');
+      assert.ok((await counts()).pageBytes - after.pageBytes > 1_000_000);
 
-    const commitMs = async (bytes: number): Promise<number> => {
-      const begun = performance.now();
-      await client.query(`select pg_logical_emit_message(true, '', repeat('x', $1))`, [bytes]);
-      return performance.now() - begun;
-    };
-    for (let i = 0; i < 10; i++) assert.ok((await commitMs(1)) >= 2);
-    assert.ok((await commitMs(4e6)) >= 400);
+      const commitMs = async (bytes: number): Promise<number> => {
+        const begun = performance.now();
+        await client.query(`select pg_logical_emit_message(true, '', repeat('x', $1))`, [bytes]);
+        return performance.now() - begun;
+      };
+      for (let i = 0; i < 10; i++) assert.ok((await commitMs(1)) >= 2);
+      assert.ok((await commitMs(4e6)) >= 400);
 
-    const { readBytes } = await counts();
-    await server.restart();
-    await sql(server, 'select count(*) from t');
-    assert.ok((await counts()).readBytes - readBytes < 1_000_000, 'a warm start keeps the page cache');
-    await server.restart({}, { cache: 'cold' });
-    const again = await server.client();
-    assert.deepEqual((await again.query('select count(*)::int as n from t')).rows, [{ n: 20_001 }]);
-    assert.ok((await counts()).readBytes - readBytes > 1_000_000, 'the table came over the network');
-    await again.query('checkpoint');
-    await server.close();
-    const names = await filesIn(dataDir);
-    assert.ok(names.length > 500);
-    for (const name of names) {
-      const [here, there] = await Promise.all(
-        [dataDir, files].map((dir) => fs.readFile(path.join(dir, name)).catch(() => Buffer.alloc(0))),
-      );
-      // Zeros by which a file was only extended are not sent.
-      const whole = Buffer.concat([there!, Buffer.alloc(Math.max(0, here!.length - there!.length))]);
-      assert.ok(whole.equals(here!), `${name} is another on the disk`);
-    }
-  });
+      const { readBytes } = await counts();
+      await server.restart();
+      await sql(server, 'select count(*) from t');
+      assert.ok((await counts()).readBytes - readBytes < 1_000_000, 'a warm start keeps the page cache');
+      await server.restart({}, { cache: 'cold' });
+      const again = await server.client();
+      assert.deepEqual((await again.query('select count(*)::int as n from t')).rows, [{ n: 20_001 }]);
+      assert.ok((await counts()).readBytes - readBytes > 1_000_000, 'the table came over the network');
+      await again.query('checkpoint');
+      await server.close();
+      const names = await filesIn(dataDir);
+      assert.ok(names.length > 500);
+      for (const name of names) {
+        const [here, there] = await Promise.all(
+          [dataDir, files].map((dir) => fs.readFile(path.join(dir, name)).catch(() => Buffer.alloc(0))),
+        );
+        // Zeros by which a file was only extended are not sent.
+        const whole = Buffer.concat([there!, Buffer.alloc(Math.max(0, here!.length - there!.length))]);
+        assert.ok(whole.equals(here!), `${name} is another on the disk`);
+      }
+    },
+  );
 });

@@ -11,6 +11,7 @@ import { UserModules } from '../../lab/servers/user-modules.js';
 import type { ClusterOptions } from '../../src/experiment/index.js';
 import { PLAN } from './made.js';
 import { useDirectory } from '../helpers/fixture.js';
+import { thorough } from '../helpers/thorough.js';
 
 describe('the servers of an experiment', function () {
   this.timeout(120_000);
@@ -151,7 +152,7 @@ describe('the servers of an experiment', function () {
     assert.deepEqual(await switchesOf({ pagePool: true }), { borrowing: false, pagePool: true });
   });
 
-  it('fetch a page at each miss without keepFetched, although reading sets its hint bits', async () => {
+  thorough('fetch a page at each miss without keepFetched, although reading sets its hint bits', async () => {
     const compute = { switches: { roundTripUs: 0, keepFetched: false, readAhead: false } };
     const settings = { shared_buffers: '1MB', autovacuum: 'off' };
     const server = await bench.cluster({ storageNodes: 1, compute, settings });
@@ -166,34 +167,37 @@ describe('the servers of an experiment', function () {
     }
   });
 
-  it('hold readers to the simulated network unless they ask to borrow, and nodes to their share', async () => {
-    const compute = { switches: { bytesPerSecond: 2e6 } };
-    const server = await bench.cluster({ storageNodes: 1, compute, processorShare: 0.25 });
-    const elapsedMs = async (work: () => Promise<unknown>): Promise<number> => {
-      const begun = performance.now();
-      await work();
-      return performance.now() - begun;
-    };
-    const usedMs = async (): Promise<number> =>
-      1000 * (await server.metrics()).nodes['1']!['process_cpu_seconds_total']!;
-    const [beforeMs, begun] = [await usedMs(), performance.now()];
-    for (let i = 0; i < 30; i++) await usedMs();
-    const share = ((await usedMs()) - beforeMs) / (performance.now() - begun);
-    assert.ok(share < 0.3, `the node has used ${share} of a processor`);
-    // Its 1000 rows have 1.6 MB, in the WAL as in the pages.
-    const create = `create table t as select repeat('x', 1600) from generate_series(1, 1000)`;
-    assert.ok((await elapsedMs(() => sql(server, create))) >= 800);
-    await sql(server, 'checkpoint');
-    await server.caughtUp();
+  thorough(
+    'hold readers to the simulated network unless they ask to borrow, and nodes to their share',
+    async () => {
+      const compute = { switches: { bytesPerSecond: 2e6 } };
+      const server = await bench.cluster({ storageNodes: 1, compute, processorShare: 0.25 });
+      const elapsedMs = async (work: () => Promise<unknown>): Promise<number> => {
+        const begun = performance.now();
+        await work();
+        return performance.now() - begun;
+      };
+      const usedMs = async (): Promise<number> =>
+        1000 * (await server.metrics()).nodes['1']!['process_cpu_seconds_total']!;
+      const [beforeMs, begun] = [await usedMs(), performance.now()];
+      for (let i = 0; i < 30; i++) await usedMs();
+      const share = ((await usedMs()) - beforeMs) / (performance.now() - begun);
+      assert.ok(share < 0.3, `the node has used ${share} of a processor`);
+      // Its 1000 rows have 1.6 MB, in the WAL as in the pages.
+      const create = `create table t as select repeat('x', 1600) from generate_series(1, 1000)`;
+      assert.ok((await elapsedMs(() => sql(server, create))) >= 800);
+      await sql(server, 'checkpoint');
+      await server.caughtUp();
 
-    const far = await server.addReader('select 1', { compute: { switches: { hedgedReads: false } } });
-    assert.ok((await elapsedMs(() => sql(far, 'select count(*) from t'))) >= 800);
-    await assertNoShortcut(far);
-    const near = await server.addReader('select count(*) from t', {
-      compute: { switches: { borrowing: true } },
-    });
-    await assert.rejects(assertNoShortcut(near), /pages borrowed from another compute: counted [1-9]/);
-  });
+      const far = await server.addReader('select 1', { compute: { switches: { hedgedReads: false } } });
+      assert.ok((await elapsedMs(() => sql(far, 'select count(*) from t'))) >= 800);
+      await assertNoShortcut(far);
+      const near = await server.addReader('select count(*) from t', {
+        compute: { switches: { borrowing: true } },
+      });
+      await assert.rejects(assertNoShortcut(near), /pages borrowed from another compute: counted [1-9]/);
+    },
+  );
 
   it('are the only ones that get a load, and report the settings of each round', async () => {
     const starting = bench.postgres();

@@ -14,6 +14,7 @@ import { ApiServer } from '../helpers/api-server.js';
 import { eventually } from '../helpers/cluster.js';
 import { useDirectory } from '../helpers/fixture.js';
 import { withApiKeys } from '../helpers/api-keys.js';
+import { thorough } from '../helpers/thorough.js';
 
 /** Connects, and returns the port. */
 async function portOf(url: string): Promise<number> {
@@ -138,7 +139,7 @@ describe('a program that does not close what it has made', function () {
     await branches.delete('faked');
   });
 
-  it('resets and loses the branch that it has made, and not one that has taken its name', async () => {
+  thorough('resets and loses the branch that it has made, and not one that has taken its name', async () => {
     const { branches } = new ClusterManager(shared.directory);
     const { child } = await run(
       `await (${open()}).createBranch({ name: 'own', temporary: true }); return null;`,

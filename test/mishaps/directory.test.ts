@@ -11,6 +11,7 @@ import { Random } from '../chaos/random.js';
 import { eventually } from '../helpers/cluster.js';
 import { Application } from './application.js';
 import { UserCluster } from './user-cluster.js';
+import { THOROUGH, thorough } from '../helpers/thorough.js';
 
 /** The daemons look at their directory every 2 s. */
 const END_MS = 20_000;
@@ -71,7 +72,7 @@ describe("a running cluster's directory", function () {
     await application.audit();
   });
 
-  it('is not taken for moved if a link at its former path leads to it', async () => {
+  thorough('is not taken for moved if a link at its former path leads to it', async () => {
     const isWell = async (): Promise<boolean> =>
       (await cluster.run('aurora start; aurora status --check && aurora status --check -D linked')).status ===
       0;
@@ -87,7 +88,7 @@ describe("a running cluster's directory", function () {
     await application.audit();
   });
 
-  it('can lose its run/ without hiding its daemons', async () => {
+  thorough('can lose its run/ without hiding its daemons', async () => {
     await sleepingBranch();
     const node = cluster.pid('storage-1');
     await cluster.must('rm -r db/run db/branches/*/run');
@@ -100,7 +101,10 @@ describe("a running cluster's directory", function () {
     await cluster.must('aurora start');
   });
 
-  for (const damage of ['rm db/cluster.db', ': >db/secret', 'rm db/branches/*/cluster.db'])
+  for (const damage of [
+    'rm db/cluster.db',
+    ...(THOROUGH ? [': >db/secret', 'rm db/branches/*/cluster.db'] : []),
+  ])
     it(`is stopped, and starts by its hint, after: ${damage}`, async () => {
       await cluster.must(`${damage} && aurora stop`);
       await cluster.untilAllEnded(END_MS);
@@ -137,7 +141,7 @@ describe("a running cluster's directory", function () {
     assert.ok(!existsSync(cluster.dir));
   });
 
-  it('stays empty after it was emptied, also while a watchdog waits', async () => {
+  thorough('stays empty after it was emptied, also while a watchdog waits', async () => {
     await cluster.initdb(1);
     await cluster.must('aurora start');
     const node = cluster.pid('storage-1');

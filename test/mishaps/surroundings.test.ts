@@ -6,6 +6,7 @@ import { eventually } from '../helpers/cluster.js';
 import { ROOT } from '../install/user.js';
 import { UserCluster } from './user-cluster.js';
 import { succeeded } from '../helpers/fixture.js';
+import { thorough } from '../helpers/thorough.js';
 
 describe('a running cluster', function () {
   this.timeout(180_000);
@@ -79,27 +80,30 @@ describe('a running cluster', function () {
     assert.equal(await postgresPid(), pid);
   });
 
-  it('takes its programs from the next installation when the one that started it is removed', async () => {
-    const parts = ['bin', 'dist', 'src', 'templates', 'package.json', 'oclif.manifest.json'];
-    await cluster.must(`mkdir tree && cp -r ${parts.map((part) => path.join(ROOT, part)).join(' ')} tree`);
-    await cluster.must(`ln -s ${ROOT}/node_modules tree && tree/bin/aurora restart`);
-    await cluster.must('tree/bin/aurora compute suspend primary --branch dev && rm -r tree');
-    assert.equal(await cluster.must('aurora psql --branch dev -Atc "table item"'), '1\n');
-    // The node runs a command of its own for this.
-    await cluster.must(
-      `aurora branch create brief --no-compute --expires $(date -u -d '+8 seconds' +%FT%TZ)`,
-    );
-    await eventually(
-      'the branch has expired',
-      async () => !(await cluster.must('aurora branch list')).includes('brief'),
-    );
-    process.kill(cluster.pid('storage-1'), 'SIGKILL');
-    await eventually(
-      'the node is back',
-      async () => (await cluster.status()).storage[0]!.restarts?.count === 1,
-    );
-    assert.equal(await cluster.value(port, 'insert into item values (2) returning id'), 2);
-  });
+  thorough(
+    'takes its programs from the next installation when the one that started it is removed',
+    async () => {
+      const parts = ['bin', 'dist', 'src', 'templates', 'package.json', 'oclif.manifest.json'];
+      await cluster.must(`mkdir tree && cp -r ${parts.map((part) => path.join(ROOT, part)).join(' ')} tree`);
+      await cluster.must(`ln -s ${ROOT}/node_modules tree && tree/bin/aurora restart`);
+      await cluster.must('tree/bin/aurora compute suspend primary --branch dev && rm -r tree');
+      assert.equal(await cluster.must('aurora psql --branch dev -Atc "table item"'), '1\n');
+      // The node runs a command of its own for this.
+      await cluster.must(
+        `aurora branch create brief --no-compute --expires $(date -u -d '+8 seconds' +%FT%TZ)`,
+      );
+      await eventually(
+        'the branch has expired',
+        async () => !(await cluster.must('aurora branch list')).includes('brief'),
+      );
+      process.kill(cluster.pid('storage-1'), 'SIGKILL');
+      await eventually(
+        'the node is back',
+        async () => (await cluster.status()).storage[0]!.restarts?.count === 1,
+      );
+      assert.equal(await cluster.value(port, 'insert into item values (2) returning id'), 2);
+    },
+  );
 
   it('fails its check while clients cannot query', async () => {
     await cluster.must('aurora restart -o "-c max_connections=12"');

@@ -231,7 +231,7 @@ describe('storage: the rebuild', function () {
       await join(other);
     });
 
-  it('resumes after kill -9 as of the same LSN, from another peer if its source is gone', async () => {
+  thorough('resumes after kill -9 as of the same LSN, from another peer if its source is gone', async () => {
     await lose('n3');
     let lsn = 0;
     let done = 0;
@@ -350,7 +350,7 @@ describe('storage: the rebuild', function () {
       for (const id of ['n2', 'n3']) await sameAsFirst(await volume.client(id));
     });
 
-  it('of every node, one after the other, leaves nothing of the original copies', async () => {
+  thorough('of every node, one after the other, leaves nothing of the original copies', async () => {
     for (const id of ['n1', 'n2', 'n3']) {
       await lose(id);
       // The first starts the epoch before enough others know of its new disk generation: the writer must hear

@@ -11,7 +11,7 @@ import { Random } from '../chaos/random.js';
 import { aurora } from '../commands/cli.js';
 import { eventually, PATIENCE_MS } from '../helpers/cluster.js';
 import { startPlainPostgres } from '../helpers/plain-postgres.js';
-import { THOROUGH } from '../helpers/thorough.js';
+import { THOROUGH, thorough } from '../helpers/thorough.js';
 import { contents, insert, Twins } from './twins.js';
 import { printOnFailure, succeeded } from '../helpers/fixture.js';
 
@@ -230,40 +230,46 @@ describe('unlogged relations', function () {
     await twins.assertEqual('a stop without storage');
   });
 
-  it('of a database with a damaged block are emptied, with a warning, and those of the others are kept', async () => {
-    const { cluster } = twins;
-    await cluster.sql(insert(100, 4), 'rare');
-    await cluster.sql('checkpoint');
-    await twins.ends['a restart']!();
-    await cluster.sql('update item set k = 1', 'rare');
-    const [row] = await cluster.sql(`select pg_relation_filepath('item') as file`, 'rare');
-    // The buffers are too few to keep the changed pages during this.
-    await cluster.sql(
-      'create table filler as select generate_series(1, 200000); select count(*) from filler, pg_class',
-      'rare',
-    );
-    const fd = openSync(path.join(cluster.computeDir, 'pgdata', row!['file'] as string), 'r+');
-    writeSync(fd, 'damage', 8000);
-    closeSync(fd);
-    assert.match(
-      (await twins.run('restart')).stderr,
-      /unlogged tables could not be stored.*block 0 of base\/\d+\/\d+ is damaged/,
-    );
-    assert.equal(await count('rare'), 0);
-    await twins.assertEqual('damage elsewhere');
-  });
+  thorough(
+    'of a database with a damaged block are emptied, with a warning, and those of the others are kept',
+    async () => {
+      const { cluster } = twins;
+      await cluster.sql(insert(100, 4), 'rare');
+      await cluster.sql('checkpoint');
+      await twins.ends['a restart']!();
+      await cluster.sql('update item set k = 1', 'rare');
+      const [row] = await cluster.sql(`select pg_relation_filepath('item') as file`, 'rare');
+      // The buffers are too few to keep the changed pages during this.
+      await cluster.sql(
+        'create table filler as select generate_series(1, 200000); select count(*) from filler, pg_class',
+        'rare',
+      );
+      const fd = openSync(path.join(cluster.computeDir, 'pgdata', row!['file'] as string), 'r+');
+      writeSync(fd, 'damage', 8000);
+      closeSync(fd);
+      assert.match(
+        (await twins.run('restart')).stderr,
+        /unlogged tables could not be stored.*block 0 of base\/\d+\/\d+ is damaged/,
+      );
+      assert.equal(await count('rare'), 0);
+      await twins.assertEqual('damage elsewhere');
+    },
+  );
 
-  it('equal those of PostgreSQL after any order of stops, crashes, sleeps and switchovers', async () => {
-    const random = new Random(SEED);
-    const ends = Array.from({ length: THOROUGH ? 8 : 1 }, () =>
-      random.shuffle(Object.keys(twins.ends)),
-    ).flat();
-    for (const [step, end] of ends.entries()) {
-      await twins.both(insert(400, step));
-      for (const write of random.shuffle([...WRITES]).slice(0, 3))
-        for (const sql of write(step)) await twins.both(sql);
-      await twins.ends[end]!();
-      await twins.assertEqual(`${end}, step ${step} of seed ${SEED}`);
-    }
-  });
+  thorough(
+    'equal those of PostgreSQL after any order of stops, crashes, sleeps and switchovers',
+    async () => {
+      const random = new Random(SEED);
+      const ends = Array.from({ length: THOROUGH ? 8 : 1 }, () =>
+        random.shuffle(Object.keys(twins.ends)),
+      ).flat();
+      for (const [step, end] of ends.entries()) {
+        await twins.both(insert(400, step));
+        for (const write of random.shuffle([...WRITES]).slice(0, 3))
+          for (const sql of write(step)) await twins.both(sql);
+        await twins.ends[end]!();
+        await twins.assertEqual(`${end}, step ${step} of seed ${SEED}`);
+      }
+    },
+  );
 });
