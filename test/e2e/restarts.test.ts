@@ -172,7 +172,7 @@ describe('restarts', function () {
       await ask('primary', `select pg_stat_reset()`);
       await pay('counted');
       await shows('primary', updates, 1);
-      await cluster.sql('insert into cart values (3)');
+      await cluster.sql('delete from cart; insert into cart values (3)');
       assert.equal(await run('compute', 'stop', 'primary'), '');
       for (let i = 0; i < 2; i++)
         await whileWritten(cluster.layout.root, PATIENCE_MS, (epoch) => Promise.resolve(assert.ok(epoch)));
