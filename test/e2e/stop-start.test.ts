@@ -262,88 +262,82 @@ describe('e2e: on stop and start,', function () {
     await audit();
   });
 
-  thorough(
-    'settings that would prevent a start are refused when they are wrong, and left out when they cannot be met',
-    async () => {
-      const file = path.join(cluster.computeDir, 'pgdata', 'postgresql.conf');
-      const good = await fs.readFile(file, 'utf8');
-      const reload = async (text: string): Promise<void> => {
-        await fs.writeFile(file, text);
-        await controlRequest(controlSocketPath(cluster.socketDir, 'primary'), 'POST', '/reload', PATIENCE_MS);
-      };
-      for (const [line, why] of [
-        [`work_mem = 'lots'`, /invalid value for parameter "work_mem"/],
-        [`include 'gone.conf'`, /gone\.conf/],
-        [`include '${path.dirname(file)}/mine.conf'`, /give its name relative/],
-      ] as const) {
-        await fs.writeFile(path.join(path.dirname(file), 'mine.conf'), 'work_mem = 5MB\n');
-        await assert.rejects(
-          reload(`${good}${line}\n`),
-          (err) => isDbError(err, 'COMPUTE_BAD_SETTINGS') && why.test(err.message),
-        );
-      }
-      await reload(`${good}include 'mine.conf'\n`);
-      await stopCompute();
-      await fs.appendFile(file, 'maintenance_work_mem = 88MB\n');
-      await fs.appendFile(path.join(path.dirname(file), 'mine.conf'), 'hash_mem_multiplier = 3\n');
-      await cluster.start();
-      assert.equal(await setting('work_mem'), '5120');
-      assert.equal(await setting('maintenance_work_mem'), '90112', 'edited while it was stopped');
-
-      // Nothing of the daemon's own may be in the way of the user's databases.
-      await cluster.sql('create database of_mine');
-      await cluster.sql(`alter system set port = 1`);
-      await cluster.sql(`alter system set shared_preload_libraries = 'not_there'`);
-      await cluster.sql(`alter system set max_wal_senders = 0`);
-      await cluster.sql(`alter system set shared_buffers = '3000GB'`);
-      const authority = await CertificateAuthority.create(
-        path.join(cluster.root, 'authority'),
-        'for clients',
+  it('settings that would prevent a start are refused when they are wrong, and left out when they cannot be met', async () => {
+    const file = path.join(cluster.computeDir, 'pgdata', 'postgresql.conf');
+    const good = await fs.readFile(file, 'utf8');
+    const reload = async (text: string): Promise<void> => {
+      await fs.writeFile(file, text);
+      await controlRequest(controlSocketPath(cluster.socketDir, 'primary'), 'POST', '/reload', PATIENCE_MS);
+    };
+    for (const [line, why] of [
+      [`work_mem = 'lots'`, /invalid value for parameter "work_mem"/],
+      [`include 'gone.conf'`, /gone\.conf/],
+      [`include '${path.dirname(file)}/mine.conf'`, /give its name relative/],
+    ] as const) {
+      await fs.writeFile(path.join(path.dirname(file), 'mine.conf'), 'work_mem = 5MB\n');
+      await assert.rejects(
+        reload(`${good}${line}\n`),
+        (err) => isDbError(err, 'COMPUTE_BAD_SETTINGS') && why.test(err.message),
       );
-      const { certFile } = await authority.issue('node:db', ['localhost']);
-      for (const name of ['server.crt', 'server.key']) {
-        const { uid, gid } = await fs.stat(file);
-        await fs.copyFile(certFile, path.join(path.dirname(file), name));
-        await fs.chown(path.join(path.dirname(file), name), uid, gid);
-      }
-      await cluster.sql('alter system set ssl = on');
-      const problem = async (): Promise<string | null> => (await cluster.status()).computes[0]!.problem;
-      const before = cluster.postgresPid()!;
-      const victim = (await cluster.client()) as pg.Client & { processID: number };
-      process.kill(victim.processID, 'SIGKILL'); // a crash, which is no reason to do without the database
-      await eventually('it continues', async () => {
-        const [compute] = (await cluster.status()).computes;
-        return compute!.state === 'running' && compute!.postgresPid !== before;
-      });
-      const said = (await problem())!;
-      assert.match(said, /"shared_preload_libraries" in postgresql\.auto\.conf.*"not_there"/);
-      assert.match(said, /"shared_buffers" in postgresql\.auto\.conf.*aurora config reset shared_buffers/);
-      assert.equal(await setting('max_wal_senders'), '10');
-      assert.equal(await setting('ssl'), 'on', 'the files were in the volume before the setting was');
-      await stopCompute();
-      const stored = ['port', 'shared_preload_libraries', 'max_wal_senders', 'shared_buffers'];
-      await assert.rejects(resetAtNextStart(cluster.layout.root, ['shared_bufers']), /unrecognized/);
-      await cluster.start();
-      // Another ALTER SYSTEM keeps what this start left out; one about it does not.
-      await cluster.sql(`alter system set work_mem = '6MB'`);
-      await cluster.sql(`alter system reset shared_preload_libraries`);
-      await stopCompute();
-      await cluster.start();
-      assert.equal(await setting('work_mem'), '6144');
-      assert.match((await problem())!, /"max_wal_senders".*"shared_buffers"/);
-      assert.doesNotMatch((await problem())!, /shared_preload_libraries/);
-      await cluster.sql('alter system reset work_mem');
-      await stopCompute();
-      await resetAtNextStart(cluster.layout.root, stored);
-      await cluster.start();
-      assert.equal(await setting('maintenance_work_mem'), '90112', 'the volume has the edits');
-      assert.equal(await setting('hash_mem_multiplier'), '3');
-      assert.equal(existsSync(cluster.layout.resets), false);
-      assert.equal(await problem(), null);
-      assert.equal(await setting('max_wal_senders'), '10');
-      await audit();
-    },
-  );
+    }
+    await reload(`${good}include 'mine.conf'\n`);
+    await stopCompute();
+    await fs.appendFile(file, 'maintenance_work_mem = 88MB\n');
+    await fs.appendFile(path.join(path.dirname(file), 'mine.conf'), 'hash_mem_multiplier = 3\n');
+    await cluster.start();
+    assert.equal(await setting('work_mem'), '5120');
+    assert.equal(await setting('maintenance_work_mem'), '90112', 'edited while it was stopped');
+
+    // Nothing of the daemon's own may be in the way of the user's databases.
+    await cluster.sql('create database of_mine');
+    await cluster.sql(`alter system set port = 1`);
+    await cluster.sql(`alter system set shared_preload_libraries = 'not_there'`);
+    await cluster.sql(`alter system set max_wal_senders = 0`);
+    await cluster.sql(`alter system set shared_buffers = '3000GB'`);
+    const authority = await CertificateAuthority.create(path.join(cluster.root, 'authority'), 'for clients');
+    const { certFile } = await authority.issue('node:db', ['localhost']);
+    for (const name of ['server.crt', 'server.key']) {
+      const { uid, gid } = await fs.stat(file);
+      await fs.copyFile(certFile, path.join(path.dirname(file), name));
+      await fs.chown(path.join(path.dirname(file), name), uid, gid);
+    }
+    await cluster.sql('alter system set ssl = on');
+    const problem = async (): Promise<string | null> => (await cluster.status()).computes[0]!.problem;
+    const before = cluster.postgresPid()!;
+    const victim = (await cluster.client()) as pg.Client & { processID: number };
+    process.kill(victim.processID, 'SIGKILL'); // a crash, which is no reason to do without the database
+    await eventually('it continues', async () => {
+      const [compute] = (await cluster.status()).computes;
+      return compute!.state === 'running' && compute!.postgresPid !== before;
+    });
+    const said = (await problem())!;
+    assert.match(said, /"shared_preload_libraries" in postgresql\.auto\.conf.*"not_there"/);
+    assert.match(said, /"shared_buffers" in postgresql\.auto\.conf.*aurora config reset shared_buffers/);
+    assert.equal(await setting('max_wal_senders'), '10');
+    assert.equal(await setting('ssl'), 'on', 'the files were in the volume before the setting was');
+    await stopCompute();
+    const stored = ['port', 'shared_preload_libraries', 'max_wal_senders', 'shared_buffers'];
+    await assert.rejects(resetAtNextStart(cluster.layout.root, ['shared_bufers']), /unrecognized/);
+    await cluster.start();
+    // Another ALTER SYSTEM keeps what this start left out; one about it does not.
+    await cluster.sql(`alter system set work_mem = '6MB'`);
+    await cluster.sql(`alter system reset shared_preload_libraries`);
+    await stopCompute();
+    await cluster.start();
+    assert.equal(await setting('work_mem'), '6144');
+    assert.match((await problem())!, /"max_wal_senders".*"shared_buffers"/);
+    assert.doesNotMatch((await problem())!, /shared_preload_libraries/);
+    await cluster.sql('alter system reset work_mem');
+    await stopCompute();
+    await resetAtNextStart(cluster.layout.root, stored);
+    await cluster.start();
+    assert.equal(await setting('maintenance_work_mem'), '90112', 'the volume has the edits');
+    assert.equal(await setting('hash_mem_multiplier'), '3');
+    assert.equal(existsSync(cluster.layout.resets), false);
+    assert.equal(await problem(), null);
+    assert.equal(await setting('max_wal_senders'), '10');
+    await audit();
+  });
 
   it('a start fails without a library that the last one has loaded, and the hint leads on', async () => {
     const run = (...args: string[]): ReturnType<typeof aurora> =>
