@@ -97,4 +97,20 @@ for (const layout of THOROUGH ? [{ storageNodes: 3 }, { storageNodes: 4, copies:
       );
       await has(far, 'abcdefg');
     });
+
+    it('follows over two timelines that began in the segment which the primary still writes', async () => {
+      await insert('i');
+      await has(connected, 'abcXhi');
+      // A standby that keeps running could have the file fetched before the primary's first write.
+      for (const server of standbys) await server.stop();
+      for (const row of ['j', 'k']) {
+        await restore(await insert());
+        await cluster.sql(`insert into t values ('${row}')`);
+      }
+      const started = 'select pg_postmaster_start_time()';
+      const before = await cluster.sql(started);
+      await connected.start();
+      await has(connected, 'abcXhijk');
+      assert.deepEqual(await cluster.sql(started), before);
+    });
   });

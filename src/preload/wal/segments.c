@@ -16,6 +16,7 @@
 /* The last segments that were written. PostgreSQL's WALWriteLock allows one writer at a time. */
 static struct written_segment {
     uint64_t begin;
+    uint32_t timeline;
     ino_t inode;
 } *segments;
 
@@ -34,9 +35,11 @@ static struct written_segment *place_for(uint64_t begin)
     return &segments[begin / walgate_segment_size() % PLACES];
 }
 
-static bool was_written(uint64_t begin)
+/* Each timeline that ends in a segment has a file of its own for it, which standbys read, and storage has. */
+static bool was_written(uint64_t begin, uint32_t timeline)
 {
-    return __atomic_load_n(&place_for(begin)->begin, __ATOMIC_ACQUIRE) == begin;
+    return __atomic_load_n(&place_for(begin)->begin, __ATOMIC_ACQUIRE) == begin &&
+           place_for(begin)->timeline == timeline;
 }
 
 /* `begin` is as in wal_begin[]; 0 if the descriptor is no segment's. */
@@ -46,7 +49,7 @@ static int check_segment(int fd, uint64_t begin, struct stat *st)
 {
     if (fstat(fd, st) < 0) return file_lost(NAME, "cannot be examined");
     if (st->st_nlink == 0) return file_lost(NAME, "is missing");
-    if (was_written(begin) && place_for(begin)->inode != st->st_ino)
+    if (was_written(begin, wal_timeline[fd]) && place_for(begin)->inode != st->st_ino)
         return file_lost(NAME, "has been replaced");
     return (uint64_t) st->st_size < walgate_segment_size() ? file_lost(NAME, "has been cut short") : 0;
 }
@@ -58,8 +61,9 @@ void segments_before_write(int fd)
     if (begin == 0) return;
     /* As after SIGQUIT, which is on its way. An error would be a PANIC, with a core dump. */
     if (files_are_lost() || check_segment(fd, begin, &st) < 0) _exit(2);
-    if (was_written(begin)) return;
+    if (was_written(begin, wal_timeline[fd])) return;
     __atomic_store_n(&place_for(begin)->begin, 0, __ATOMIC_SEQ_CST);
+    place_for(begin)->timeline = wal_timeline[fd];
     place_for(begin)->inode = st.st_ino;
     __atomic_store_n(&place_for(begin)->begin, begin, __ATOMIC_RELEASE);
 }
@@ -68,7 +72,8 @@ ssize_t segments_after_read(int fd, off_t end, ssize_t result)
 {
     struct stat st;
     uint64_t begin = begin_of(fd);
-    if (begin == 0 || result < 0 || !was_written(begin) || walgate_is_durable(begin - 1 + (uint64_t) end))
+    if (begin == 0 || result < 0 || !was_written(begin, wal_timeline[fd]) ||
+        walgate_is_durable(begin - 1 + (uint64_t) end))
         return result;
     return check_segment(fd, begin, &st) < 0 ? -1 : result;
 }
@@ -77,6 +82,7 @@ void segments_open_failed(const char *path)
 {
     uint64_t begin = segments ? walgate_segment_begin(path) : 0;
     if (begin == 0) return;
-    bool is_needed = was_written(begin) && !walgate_is_durable(begin - 1 + walgate_segment_size());
+    bool is_needed = was_written(begin, walgate_segment_timeline(path)) &&
+                     !walgate_is_durable(begin - 1 + walgate_segment_size());
     if (is_needed || errno != ENOENT) lost_if_gone(path);
 }

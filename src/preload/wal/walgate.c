@@ -31,6 +31,7 @@ struct gate {
 };
 
 uint64_t wal_begin[WAL_FD_MAX];
+uint32_t wal_timeline[WAL_FD_MAX];
 static const volatile struct gate *gate;
 /* A copy, which stays right if something empties the gate's file. */
 static uint64_t segment_size;
@@ -88,20 +89,32 @@ const char *walgate_segment_name(const char *path)
     return strlen(name) == NAME_SIZE && strspn(name, "0123456789ABCDEF") == NAME_SIZE ? name : NULL;
 }
 
+/* One of the three numbers in a segment's name. */
+static uint64_t number_at(const char *name, int index)
+{
+    char digits[9] = {0};
+    memcpy(digits, name + 8 * index, 8);
+    return strtoul(digits, NULL, 16);
+}
+
 uint64_t walgate_segment_begin(const char *path)
 {
     const char *name = walgate_segment_name(path);
-    if (!name) return 0;
-    char high[9] = {0}, low[9] = {0};
-    memcpy(high, name + 8, 8);
-    memcpy(low, name + 16, 8);
-    return ((uint64_t) strtoul(high, NULL, 16) << 32) + strtoul(low, NULL, 16) * segment_size + 1;
+    return name ? (number_at(name, 1) << 32) + number_at(name, 2) * segment_size + 1 : 0;
+}
+
+uint32_t walgate_segment_timeline(const char *path)
+{
+    const char *name = walgate_segment_name(path);
+    return name ? (uint32_t) number_at(name, 0) : 0;
 }
 
 void walgate_opened(int fd, const char *path)
 {
     uint64_t begin = fd < WAL_FD_MAX ? walgate_segment_begin(path) : 0;
-    if (begin != 0) wal_begin[fd] = begin;
+    if (begin == 0) return;
+    wal_begin[fd] = begin;
+    wal_timeline[fd] = walgate_segment_timeline(path);
 }
 
 /*

@@ -15,6 +15,8 @@
 
 /* By descriptor: the LSN at which its WAL segment begins, plus one; 0 for any other file. */
 extern uint64_t wal_begin[];
+/* By descriptor, where wal_begin[] is not 0: the timeline of that segment. */
+extern uint32_t wal_timeline[];
 #define WAL_FD_MAX 65536
 
 /*
@@ -25,6 +27,8 @@ int walgate_configure(const char *path, pid_t keeper);
 const char *walgate_segment_name(const char *path);
 /* One more than the LSN at which that segment begins; 0 for any other path. */
 uint64_t walgate_segment_begin(const char *path);
+/* The timeline of that segment; 0 for any other path. */
+uint32_t walgate_segment_timeline(const char *path);
 void walgate_opened(int fd, const char *path);
 void walgate_wait(uint64_t end);
 
