@@ -16,10 +16,10 @@ import { SOAK_MS } from '../soak/budget.js';
 import { printOnFailure } from '../helpers/fixture.js';
 
 const MIB = 1024 * 1024;
-/** The minimum WAL and the minimum duration of each of two loads. */
-/** `npm run soak -- vacuum` writes at least a MiB for each of its seconds. */
-const LOAD_BYTES = Math.max(20, SOAK_MS / 1000) * MIB;
-const LOAD_MS = Math.max(THOROUGH ? 5000 : 2000, SOAK_MS);
+/** The minimum duration of each of two loads, which share the time of a soak. */
+const LOAD_MS = Math.max(THOROUGH ? 5000 : 2000, SOAK_MS / 2);
+/** The minimum WAL of each load: a soak writes at least a MiB for each of its seconds. */
+const LOAD_BYTES = Math.max(20, LOAD_MS / 1000) * MIB;
 /** Each node removes its history on its own, so one shows it. */
 const NODES = THOROUGH ? 3 : 1;
 const RETAINED_BYTES = 16 * MIB;
