@@ -9,7 +9,8 @@ import { useColdStarts } from '../helpers/cold-starts.js';
 import { printOnFailure } from '../helpers/fixture.js';
 
 describe('branches', function () {
-  this.timeout(PATIENCE_MS * 3);
+  // The nightly measurement of coverage makes each command several times as slow.
+  this.timeout(PATIENCE_MS * 6);
   useColdStarts();
   let cluster: TestCluster;
 
@@ -98,14 +99,17 @@ describe('branches', function () {
   it('have a server at once, and leave no process when their name is taken', async () => {
     await run('branch', 'create', 'soon');
     await sql('soon', 'create table first_write ()');
-    const computes = (): number =>
+    // Only daemons count: PostgreSQL's processes come and go, and some of them name the directory too.
+    const daemons = (): string[] =>
       readdirSync('/proc')
         .filter((name) => /^\d+$/.test(name))
-        .map((name) => readIfThere(`/proc/${name}/cmdline`) ?? '')
-        .filter((line) => line.includes(`${cluster.layout.root}/branches/`)).length;
-    const before = computes();
+        .filter((pid) =>
+          readIfThere(`/proc/${pid}/cmdline`)?.includes(`\0compute\0${cluster.layout.root}/branches/`),
+        );
+    const before = daemons();
+    assert.notDeepEqual(before, []);
     await fails(/already exists/, 'branch', 'create', 'soon');
-    await eventually('nothing is left of the other one', () => computes() === before);
+    await eventually('no new daemon is left', () => daemons().every((pid) => before.includes(pid)));
     await run('branch', 'delete', 'soon');
   });
 

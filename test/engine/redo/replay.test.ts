@@ -118,7 +118,8 @@ const BTREE_TRAITS = [
 ];
 
 describe('redo, against the pages that PostgreSQL made', function () {
-  this.timeout(120_000);
+  // The nightly measurement of coverage makes the replay several times as slow.
+  this.timeout(360_000);
 
   describe('as a compute runs: no page images, no hint bits in the WAL', () => {
     let outcome: Outcome;
