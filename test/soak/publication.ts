@@ -109,17 +109,18 @@ describe('a publication', function () {
           timeoutMs: PATIENCE_MS,
           progress: () => undefined,
         });
-      } else if (round % 3 === 1) {
+      } else if (round % 3 === 2) {
         await computes.kill(primary);
         await computes.is(other, 'primary');
         await erasedStart(primary);
       } else {
-        // A crash of PostgreSQL alone: the same compute makes a new data directory.
+        // A crash of PostgreSQL alone: the same compute makes a new data directory. The next round kills that
+        // compute, which would otherwise give up at its fifth crash in a short time.
         const { postgresPid, epoch } = await computes.report(primary);
         process.kill(postgresPid!, 'SIGKILL');
         await eventually('the next term', async () => ((await computes.report(primary)).epoch ?? 0) > epoch!);
       }
-      if (round % 3 !== 2) [primary, other] = [other, primary];
+      if (round % 3 !== 1) [primary, other] = [other, primary];
       await computes.is(primary, 'primary');
       await computes.is(other, 'replica');
       load.child.kill();
