@@ -145,11 +145,13 @@ export class Twins {
     );
     if (this.cache === 'large') return;
     const data = realpathSync(path.join(this.cluster.computeDir, 'pgdata'));
-    // After a cold start a file is made only when it is first opened.
-    const marksOf = ({ file, blocks }: (typeof rows)[number]): Buffer =>
-      existsSync(path.join(data, file))
-        ? readFileSync(path.join(data, '..', 'maps', file)).subarray(0, blocks)
-        : Buffer.alloc(blocks);
+    const marksOf = ({ file, blocks }: (typeof rows)[number]): Buffer => {
+      // After a cold start a file is made only when it is first opened.
+      if (!existsSync(path.join(data, file))) return Buffer.alloc(blocks);
+      // A small new file has no map on the disk, and all of its blocks are local.
+      const map = path.join(data, '..', 'maps', file);
+      return existsSync(map) ? readFileSync(map).subarray(0, blocks) : Buffer.alloc(blocks, 1);
+    };
     const marks = (): Buffer => Buffer.concat(rows.map(marksOf));
     const isOnDisk = (mark: number): boolean => mark !== 0;
     let tries = 0;
